@@ -122,7 +122,8 @@ func listAPI(t *testing.T, dir string, flags ...string) api {
 }
 
 func (a api) add(object types.Object) {
-	name, typ := object.Name(), types.Unalias(object.Type())
+	name := object.Name()
+	typ := types.Unalias(object.Type())
 	switch object := object.(type) {
 	case *types.Const:
 		a[name] = fmt.Sprintf("const %v = %s", typ, object.Val().ExactString())

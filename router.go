@@ -180,7 +180,7 @@ func (e Endpoint) node() (core.Node, error) {
 	}
 	weight := cmp.Or(e.Weight, 1) * core.WeightOne
 	switch {
-	case err != nil || portErr != nil || port == 0 || ipErr != nil && !core.IsHostName(host):
+	case err != nil || portErr != nil || port == 0 || (ipErr != nil && !core.IsHostName(host)):
 		return core.Node{}, fmt.Errorf("address %.80q is not a host and a port, such as 10.0.0.11:8080", e.Addr)
 	case e.Name != "" && !core.IsName(e.Name):
 		return core.Node{}, fmt.Errorf("a name must have 1 to %d letters and digits, with - _ . allowed after the first", core.MaxName)

@@ -81,8 +81,10 @@ func TestAddedNodeMovesFewOtherKeys(t *testing.T) {
 	const keys = 10_000
 	for _, n := range []int{2, 10, 30, 63, 100} {
 		nodes := endpoints(n + 1)
-		before, after := newRouter(t, nodes[:n], nil), newRouter(t, nodes, nil)
-		taken, others := 0, 0
+		before := newRouter(t, nodes[:n], nil)
+		after := newRouter(t, nodes, nil)
+		taken := 0
+		others := 0
 		for i := range keys {
 			switch home := after.Homes(fmt.Sprint(i))[0]; {
 			case home == nodes[n]:
@@ -104,7 +106,8 @@ func TestPeakNodesKeepsKeysInPlaceAtPowersOfTwo(t *testing.T) {
 		nodes := endpoints(n + 1)
 		before := newRouter(t, nodes[:n], opts)
 		after := newRouter(t, nodes, opts)
-		taken, others := 0, 0
+		taken := 0
+		others := 0
 		for i := range keys {
 			switch home := after.Homes(fmt.Sprint(i))[0]; {
 			case home == nodes[n]:

@@ -231,7 +231,7 @@ const slowConnect = 250 * time.Millisecond
 // classify sets the stage and the fault of an attempt that ended with err.
 func (p *progress) classify(o *core.Outcome, req *http.Request, err error) {
 	op, _ := errors.AsType[*net.OpError](err)
-	connecting := p.connecting.Load() || op != nil && op.Op == "dial" // not every Base calls the trace
+	connecting := p.connecting.Load() || (op != nil && op.Op == "dial") // not every Base calls the trace
 	timeout := nodeError{err: err}.Timeout()
 	if connecting {
 		o.Stage = core.StageConnect

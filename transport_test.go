@@ -162,7 +162,7 @@ func TestOnlyIdempotentRequestsAreSentTwice(t *testing.T) {
 				echo(node, w, r)
 			})
 			node, text, err := p.do(c.method, "/k", c.body)
-			if tries.Load() != c.tries || c.tries == 2 && (node != p.home("/k", 1) || strings.HasSuffix(text, " x") != (c.body != nil)) {
+			if tries.Load() != c.tries || (c.tries == 2 && (node != p.home("/k", 1) || strings.HasSuffix(text, " x") != (c.body != nil))) {
 				t.Errorf("%s, %s with %T: %d tries, response %q from node %s, error %v; want %d tries, and any retry with its body at the second home", name, c.method, c.body, tries.Load(), text, node, err, c.tries)
 			}
 		}

@@ -51,15 +51,18 @@ func (a *answer) take(b, want []byte) (done bool, err error) {
 		if h.length != int64(len(want)) {
 			return false, errWrong
 		}
-		a.need, a.close, b = h.length, h.close, b[end+len(headEnd):]
+		a.need = h.length
+		a.close = h.close
+		b = b[end+len(headEnd):]
 	}
 	n := int64(len(b))
 	// Checking the ends of each piece detects lost or shifted bytes. Whole bodies were compared
 	// before the runs.
-	if n > a.need || n > 0 && (b[0] != want[a.off] || b[n-1] != want[a.off+n-1]) {
+	if n > a.need || (n > 0 && (b[0] != want[a.off] || b[n-1] != want[a.off+n-1])) {
 		return false, errWrong
 	}
-	a.need, a.off = a.need-n, a.off+n
+	a.need = a.need - n
+	a.off = a.off + n
 	return a.need == 0, nil
 }
 

@@ -26,7 +26,8 @@ func TestResponseParsesTheSameAtEverySplit(t *testing.T) {
 		var a answer
 		for split := range min(len(c.text), 400) {
 			a.begin()
-			done, err := false, error(nil)
+			done := false
+			err := error(nil)
 			for _, part := range []string{c.text[:split], c.text[split:]} {
 				if part != "" && err == nil {
 					done, err = a.take([]byte(part), want)

@@ -30,7 +30,9 @@ func (h *harness) startCluster(ctx context.Context, f found, c Case, ports []int
 		if err != nil {
 			return members, err
 		}
-		s.member, s.gossip, s.secret = i, gossip, firstLine(secret)
+		s.member = i
+		s.gossip = gossip
+		s.secret = firstLine(secret)
 		m, err := launch(ctx, f, s, -1)
 		if err != nil {
 			return members, err

@@ -20,7 +20,9 @@ func (r *runner) openSessions(ctx context.Context) error {
 	}
 	defer c.conn.Close()
 	cs := r.setup.c
-	keys, first, second := make([]string, cs.Sessions), make([]string, cs.Sessions), make([]string, cs.Sessions)
+	keys := make([]string, cs.Sessions)
+	first := make([]string, cs.Sessions)
+	second := make([]string, cs.Sessions)
 	for i := range keys {
 		within(c.conn, checkTimeout)
 		if !r.cookie {
@@ -32,7 +34,8 @@ func (r *runner) openSessions(ctx context.Context) error {
 		}
 		first[i] = header.Get("X-Node")
 		if r.cookie {
-			if keys[i], err = issuedCookie(header); err != nil {
+			keys[i], err = issuedCookie(header)
+			if err != nil {
 				return fmt.Errorf("open session %d: %w", i, err)
 			}
 		}

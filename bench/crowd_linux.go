@@ -166,7 +166,8 @@ func (l *Load) flood(ctx context.Context) (s Sample, err error) {
 		}
 		return nil
 	})
-	s.Requests, s.Kept = int64(len(ms)), kept.Load()
+	s.Requests = int64(len(ms))
+	s.Kept = kept.Load()
 	for _, err := range errs {
 		switch {
 		case err == nil:

@@ -174,7 +174,7 @@ func TestSlowClientsRunAlongsideALoad(t *testing.T) {
 	h := testHarness(t, 0.2)
 	ports := startUpstream(t, h)
 	c := Case{Kind: Slow, Conns: 4, Rate: 200, Path: pathSmall, Slow: 50}
-	s := h.repeatUntil(t, c, ports[0], 0.2, func(s Sample) bool { return s.Errors > 0 || s.P99 > 0 && s.AloneP99 > 0 })
+	s := h.repeatUntil(t, c, ports[0], 0.2, func(s Sample) bool { return s.Errors > 0 || (s.P99 > 0 && s.AloneP99 > 0) })
 	if s.Slow != 50 || s.Cut != 0 || s.Errors != 0 || s.P99 <= 0 || s.AloneP99 <= 0 {
 		t.Errorf("sample with slow clients = %+v, want 50 slow clients, none cut, no errors, and both P99s above 0", s)
 	}
@@ -243,7 +243,7 @@ func TestRelayCheckRequiresAffinityByClientAddress(t *testing.T) {
 	} {
 		port := relay(t, func(from net.Addr) target { return target{port: ports[c.choose(from)]} })
 		err := check(t.Context(), target{port: port}, Relay)
-		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
+		if (c.want == "" && err != nil) || (c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want))) {
 			t.Errorf("%s: check = %v, want error text %q", c.name, err, c.want)
 		}
 	}

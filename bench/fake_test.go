@@ -35,7 +35,8 @@ func fakeProxy(path string) error {
 		}()
 	}
 	rp := &httputil.ReverseProxy{Rewrite: func(r *httputil.ProxyRequest) {
-		ports, h := read().Nodes, fnv.New32a()
+		ports := read().Nodes
+		h := fnv.New32a()
 		h.Write([]byte(r.In.Header.Get("X-Key")))
 		r.SetURL(&url.URL{Scheme: "http", Host: "127.0.0.1:" + strconv.Itoa(ports[h.Sum32()%uint32(len(ports))])})
 		r.SetXForwarded()

@@ -93,10 +93,12 @@ func (l *gzipLoader) during(ctx context.Context, window func() error) (s Sample,
 		wg.Go(func() { errs[i] = l.client(ctx, i, start.Add(seconds(l.load.Warm)), &hists[i]) })
 	}
 	time.Sleep(seconds(l.load.Warm))
-	n0, plain0 := l.compressed.Load(), l.plain.Load()
+	n0 := l.compressed.Load()
+	plain0 := l.plain.Load()
 	before, errBefore := l.load.look(start)
 	errWindow := window()
-	n, plain := l.compressed.Load()-n0, l.plain.Load()-plain0
+	n := l.compressed.Load() - n0
+	plain := l.plain.Load() - plain0
 	after, errAfter := l.load.look(start)
 	stop()
 	wg.Wait()

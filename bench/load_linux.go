@@ -135,7 +135,8 @@ func (l *loader) run() (Sample, error) {
 	if err := l.until(l.from, end); err != nil {
 		return s, err
 	}
-	n0, e0 := l.done, l.errors
+	n0 := l.done
+	e0 := l.errors
 	before, err := l.load.look(l.start)
 	if err != nil {
 		return s, err

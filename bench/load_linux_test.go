@@ -49,7 +49,8 @@ func TestLoadAndUpstreamAgreeOnEveryCase(t *testing.T) {
 			continue
 		}
 		c.Conns = min(c.Conns, 8)
-		c.Rate, c.Longer = min(c.Rate, 500), 0
+		c.Rate = min(c.Rate, 500)
+		c.Longer = 0
 		s := h.steady(t, c, ports[1])
 		if s.Requests == 0 || s.Errors != 0 || s.Wrong != 0 || s.P50 <= 0 || s.P999 < s.P50 || s.Max < s.P999 || s.RSS == 0 {
 			t.Errorf("%s: sample = %+v, want requests, no errors or wrong bodies, 0 < P50 <= P999 <= Max, and an RSS", c.Name, s)
@@ -193,7 +194,7 @@ func TestCheckAcceptsOnlyCorrectProxies(t *testing.T) {
 		{"broken", "502", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { w.WriteHeader(502) })},
 	} {
 		err := check(t.Context(), target{port: serve(t, c.handler)}, HTTP)
-		if c.want == "" && err != nil || c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want)) {
+		if (c.want == "" && err != nil) || (c.want != "" && (err == nil || !strings.Contains(err.Error(), c.want))) {
 			t.Errorf("%s: check = %v, want error text %q", c.name, err, c.want)
 		}
 	}
@@ -216,7 +217,7 @@ func TestCheckDetectsIncompleteRewrite(t *testing.T) {
 			next.ServeHTTP(w, r)
 		}))
 		err := check(t.Context(), target{port: port, rewrite: true}, HTTP)
-		if (err == nil) != (omitted == "") || err != nil && !strings.HasPrefix(err.Error(), omitted) {
+		if (err == nil) != (omitted == "") || (err != nil && !strings.HasPrefix(err.Error(), omitted)) {
 			t.Errorf("check without the header %q = %v, want an error that names it, or nil if none is omitted", omitted, err)
 		}
 	}

@@ -26,7 +26,8 @@ func (l *loader) dial(i int) error {
 	if err != nil {
 		return fmt.Errorf("make a socket: %w", err)
 	}
-	c.fd, c.gen = fd, c.gen+1
+	c.fd = fd
+	c.gen = c.gen + 1
 	if err := noDelay(fd); err != nil {
 		return err
 	}
@@ -55,7 +56,9 @@ func (l *loader) send(i int, due time.Duration) {
 		c.req = l.sessions[l.sent%len(l.sessions)]
 		l.sent++
 	}
-	c.busy, c.since, c.toSend = true, due, c.req
+	c.busy = true
+	c.since = due
+	c.toSend = c.req
 	c.answer.begin()
 	l.push(c)
 }

@@ -64,13 +64,15 @@ func (l *netLoader) run(ctx context.Context) (s Sample, err error) {
 		wg.Go(func() { l.client(ctx, &clients[i]) })
 	}
 	time.Sleep(l.from)
-	n0, e0 := l.done.Load(), l.errors.Load()
+	n0 := l.done.Load()
+	e0 := l.errors.Load()
 	before, err := l.load.look(l.start)
 	if err != nil {
 		return s, err
 	}
 	time.Sleep(time.Until(l.start.Add(l.end)))
-	n1, e1 := l.done.Load(), l.errors.Load()
+	n1 := l.done.Load()
+	e1 := l.errors.Load()
 	after, err := l.load.look(l.start)
 	if err != nil {
 		return s, err
@@ -140,7 +142,8 @@ func (c *netClient) hangUp() {
 func (l *netLoader) streams(c *netClient) error {
 	defer c.hangUp()
 	c.conn.SetDeadline(l.start.Add(l.end + dialTimeout))
-	cs, want := l.load.Case, l.body
+	cs := l.load.Case
+	want := l.body
 	if cs.GRPC {
 		want = grpcMessage(want)
 	}
@@ -148,13 +151,15 @@ func (l *netLoader) streams(c *netClient) error {
 		next  func() exchange
 		since time.Duration
 	}
-	s, calls := newSession(c.conn, false), map[*stream]*call{}
+	s := newSession(c.conn, false)
+	calls := map[*stream]*call{}
 	send := func(st *stream) {
 		e := calls[st].next()
 		s.ask(st, e.request, e.want)
 	}
 	for i := range cs.Streams {
-		st, n := &stream{}, c.i*cs.Streams+i
+		st := &stream{}
+		n := c.i*cs.Streams + i
 		same := exchange{request2(cs, userKey(n)), want}
 		calls[st] = &call{next: func() exchange { return same }}
 		if l.mix != nil {

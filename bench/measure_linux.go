@@ -142,11 +142,14 @@ const spareFiles = 1000
 
 // upstream starts the nodes and returns their ports.
 func (h *harness) upstream(ctx context.Context, c Case, cpu int) ([]int, *process, error) {
-	env, arg := noGCEnv, ""
+	env := noGCEnv
+	arg := ""
 	if c.GRPC {
-		env, arg = oneProcEnv, upstreamGRPC
+		env = oneProcEnv
+		arg = upstreamGRPC
 	} else if c.NodeTLS {
-		env, arg = oneProcEnv, h.tls.both
+		env = oneProcEnv
+		arg = h.tls.both
 	}
 	cmd := prepare(ctx, syscall.SIGKILL, env, h.self, childUpstream, arg)
 	stdout, err := cmd.StdoutPipe()
@@ -291,7 +294,10 @@ func (l *Load) limit() time.Duration {
 
 // load runs the load generator against a contestant once.
 func (h *harness) load(ctx context.Context, load Load, r *runner, cpu int, ours ...int) (Sample, error) {
-	load.Port, load.PIDs, load.Ours, load.Case.Apps = r.target.port, r.pids, ours, r.apps
+	load.Port = r.target.port
+	load.PIDs = r.pids
+	load.Ours = ours
+	load.Case.Apps = r.apps
 	load.Sessions = r.sessions
 	load.MainThread = r.name == blindRelay
 	arg, err := json.Marshal(load)
@@ -301,7 +307,7 @@ func (h *harness) load(ctx context.Context, load Load, r *runner, cpu int, ours 
 	ctx, cancel := context.WithTimeout(ctx, load.limit())
 	defer cancel()
 	env := noGCEnv
-	if c := load.Case; c.Front == TLS || c.Streams > 0 || c.Kind == Idle || c.Kind == Flooded || c.Gzip && c.Downloads == 0 {
+	if c := load.Case; c.Front == TLS || c.Streams > 0 || c.Kind == Idle || c.Kind == Flooded || (c.Gzip && c.Downloads == 0) {
 		env = oneProcEnv
 	}
 	cmd := prepare(ctx, syscall.SIGKILL, env, h.self, childLoad, string(arg))

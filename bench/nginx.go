@@ -187,7 +187,8 @@ func streamModule(program, versionOutput string) (path string, dynamic bool) {
 		beside, _ = filepath.Abs(beside)
 		return beside, true
 	}
-	prefix, modules := "/usr/local/nginx", "modules"
+	prefix := "/usr/local/nginx"
+	modules := "modules"
 	for _, word := range strings.Fields(versionOutput) {
 		if v, ok := strings.CutPrefix(word, "--prefix="); ok {
 			prefix = v

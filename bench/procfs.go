@@ -99,7 +99,8 @@ func footprint(pids []int) (private, shared int64, err error) {
 		if err != nil {
 			return 0, 0, err
 		}
-		private, shared = private+n[0], max(shared, n[1]-n[2])
+		private = private + n[0]
+		shared = max(shared, n[1]-n[2])
 	}
 	return private, shared, nil
 }
@@ -233,7 +234,9 @@ func parseStat(text string) (Stat, error) {
 		return n
 	}
 	st.Parent = int(number(4))
-	st.User, st.Sys, st.Pages = number(14), number(15), number(24)
+	st.User = number(14)
+	st.Sys = number(15)
+	st.Pages = number(24)
 	st.Reaped = number(16) + number(17)
 	return st, err
 }

@@ -38,10 +38,13 @@ type mix struct {
 }
 
 func newMix(c Case) *mix {
-	m, pattern, sum := &mix{}, body(maxBody), 0.0
+	m := &mix{}
+	pattern := body(maxBody)
+	sum := 0.0
 	for k := range mixKeys {
 		for _, size := range mixSizes {
-			c.Path, c.Post = size.path, size.post
+			c.Path = size.path
+			c.Post = size.post
 			sum += size.share / float64(k+1)
 			m.exchanges = append(m.exchanges, exchange{request2(c, userKey(k)), pattern[:bodySize(c.Path)]})
 			m.upTo = append(m.upTo, sum)

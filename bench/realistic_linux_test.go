@@ -10,7 +10,8 @@ import (
 func TestMixHasSkewedKeysAndAllSizes(t *testing.T) {
 	const n = 100_000
 	next := newMix(Case{}).sequence(0)
-	keys, sizes := map[string]int{}, map[[2]int]bool{}
+	keys := map[string]int{}
+	sizes := map[[2]int]bool{}
 	for range n {
 		e := next()
 		if path := e.request.head.get(":path"); len(e.want) != bodySize(path) {

@@ -17,7 +17,8 @@ type resting struct {
 
 // measureRest is like measure, for a case without clients.
 func (h *harness) measureRest(ctx context.Context, c Case, rounds int, ports []int) (Result, error) {
-	res, entrants := Result{Case: c}, h.entrants(c)
+	res := Result{Case: c}
+	entrants := h.entrants(c)
 	for _, f := range entrants {
 		res.Rows = append(res.Rows, f.emptyRow())
 	}
@@ -140,9 +141,11 @@ func (r *resting) read(took time.Duration) (run int64, err error) {
 	if err != nil {
 		return 0, err
 	}
-	s, n := &r.sample, int64(len(r.members))
+	s := &r.sample
+	n := int64(len(r.members))
 	run = after.Run - r.before.Run
-	s.Seconds, s.RSS = took.Seconds(), after.RSS/n
+	s.Seconds = took.Seconds()
+	s.RSS = after.RSS / n
 	s.IdleCPU = float64(run) / 1e6 / s.Seconds / float64(n)
 	s.Wakeups = float64(after.Switches-r.before.Switches) / s.Seconds / float64(n)
 	for _, own := range pids {

@@ -22,7 +22,9 @@ func (h *harness) fake(name string, tick time.Duration) found {
 
 func TestRestMeasuresEachContestantSeparately(t *testing.T) {
 	h := testHarness(t, 0.1)
-	h.o.settle, h.o.rest, h.note = 0.1, 0.3, t.Logf
+	h.o.settle = 0.1
+	h.o.rest = 0.3
+	h.note = t.Logf
 	broken := h.fake("broken", 0)
 	broken.path = "false"
 	h.found = []found{h.fake("asleep", 0), broken, h.fake("polling", time.Millisecond)}
@@ -30,7 +32,8 @@ func TestRestMeasuresEachContestantSeparately(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	asleep, polling := res.valid("asleep"), res.valid("polling")
+	asleep := res.valid("asleep")
+	polling := res.valid("polling")
 	if asleep == nil || polling == nil || !strings.Contains(res.Rows[1].Invalid, "exit status 1") {
 		t.Fatalf("rows = %+v, want valid rows for asleep and polling, and exit status 1 for broken", res.Rows)
 	}
@@ -41,7 +44,8 @@ func TestRestMeasuresEachContestantSeparately(t *testing.T) {
 
 func TestPoolsMeasureTheStartAndAReload(t *testing.T) {
 	h := testHarness(t, 0.1)
-	h.o.rest, h.note = 0.1, t.Logf
+	h.o.rest = 0.1
+	h.note = t.Logf
 	h.found = []found{h.fake("fake", 0)}
 	res, err := h.measure(t.Context(), Case{Kind: Resting, Pools: 2}, 1)
 	if row := res.valid("fake"); err != nil || row == nil || row.Median.Start == 0 {

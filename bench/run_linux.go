@@ -209,7 +209,7 @@ func kernel() string {
 // wrong path in a flag, or a failure to build Roost, is an error.
 func (h *harness) find(ctx context.Context) error {
 	for _, c := range contestants {
-		if len(h.o.only) > 0 && !slices.Contains(h.o.only, c.name) || c.name == roostBefore && h.o.before == "" {
+		if (len(h.o.only) > 0 && !slices.Contains(h.o.only, c.name)) || (c.name == roostBefore && h.o.before == "") {
 			continue
 		}
 		f := found{contestant: c}

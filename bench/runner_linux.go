@@ -98,7 +98,8 @@ func launch(ctx context.Context, f found, s setup, cpu int) (*runner, error) {
 	}
 	path := f.path
 	if path == "" { // the program runs without Roost
-		path, args = args[0], args[1:]
+		path = args[0]
+		args = args[1:]
 	}
 	if s.c.MemoryMiB > 0 && f.bin == "roost" { // the peers do not adapt to a limit
 		var err error

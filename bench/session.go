@@ -131,7 +131,9 @@ func (s *session) push(st *stream) (done bool) {
 			return false
 		}
 		s.framer.WriteData(st.id, n == len(m.body) && m.trailers == nil, m.body[:n])
-		m.body, s.window, st.window = m.body[n:], s.window-n, st.window-n
+		m.body = m.body[n:]
+		s.window = s.window - n
+		st.window = st.window - n
 	}
 	if m.trailers != nil {
 		s.writeFields(st.id, m.trailers, true)
@@ -158,7 +160,7 @@ func (s *session) next() (*stream, error) {
 		if err := s.take(f, st); err != nil {
 			return nil, err
 		}
-		if st.reset || st.ended && s.streams[st.id] == st {
+		if st.reset || (st.ended && s.streams[st.id] == st) {
 			delete(s.streams, st.id)
 			s.sending = slices.DeleteFunc(s.sending, func(o *stream) bool { return o == st })
 			return st, nil
@@ -170,7 +172,8 @@ func (s *session) next() (*stream, error) {
 // a dummy stream with ID 0.
 func (s *session) stream(id uint32) *stream {
 	if s.server && id > s.last {
-		s.last, s.streams[id] = id, &stream{id: id, in: message{head: make(fields, 0, 16)}}
+		s.last = id
+		s.streams[id] = &stream{id: id, in: message{head: make(fields, 0, 16)}}
 	}
 	if st := s.streams[id]; st != nil {
 		return st

@@ -49,7 +49,8 @@ func TestHTTP2GRPCAndTLSToNodesAgreeWithNetHTTP(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(up.stop)
-		scheme, tr := "https", &http.Transport{TLSClientConfig: clientTLS(h.tls.roots), MaxIdleConnsPerHost: 8}
+		scheme := "https"
+		tr := &http.Transport{TLSClientConfig: clientTLS(h.tls.roots), MaxIdleConnsPerHost: 8}
 		if c.GRPC {
 			scheme, tr.Protocols = "http", clearHTTP2()
 		}

@@ -225,7 +225,10 @@ func median[T int64 | float64](xs []T) T {
 // count fills in the latencies, and the CPU time per request between two readings.
 func (s *Sample) count(h *Hist, from, to Usage) {
 	us := func(ns int64) float64 { return float64(ns) / 1e3 }
-	s.P50, s.P99, s.P999, s.Max = us(h.Quantile(0.5)), us(h.Quantile(0.99)), us(h.Quantile(0.999)), us(h.max)
+	s.P50 = us(h.Quantile(0.5))
+	s.P99 = us(h.Quantile(0.99))
+	s.P999 = us(h.Quantile(0.999))
+	s.Max = us(h.max)
 	if s.Seconds > 0 {
 		s.RPS = float64(s.Requests) / s.Seconds
 	}
@@ -233,6 +236,7 @@ func (s *Sample) count(h *Hist, from, to Usage) {
 		s.CPU = us(to.Run-from.Run) / float64(s.Requests)
 	}
 	if user, sys := float64(to.User-from.User), float64(to.Sys-from.Sys); user+sys > 0 {
-		s.User, s.Sys = s.CPU*user/(user+sys), s.CPU*sys/(user+sys)
+		s.User = s.CPU * user / (user + sys)
+		s.Sys = s.CPU * sys / (user + sys)
 	}
 }

@@ -15,7 +15,8 @@ func (l *Load) storm(ctx context.Context) (Sample, error) {
 	defer cancel()
 	ms := make([]member, l.Case.Conns)
 	defer hangUp(ms)
-	to, start := l.target(), time.Now()
+	to := l.target()
+	start := time.Now()
 	before, err := l.look(start)
 	if err != nil {
 		return Sample{}, err

@@ -100,9 +100,11 @@ func table(w io.Writer, r Result) error {
 		head = append(head, c.name)
 	}
 	rows := [][]string{head}
-	worst, rounds := 0.0, 0
+	worst := 0.0
+	rounds := 0
 	for _, row := range r.Rows {
-		worst, rounds = max(worst, row.Median.Others), max(rounds, len(row.Rounds))
+		worst = max(worst, row.Median.Others)
+		rounds = max(rounds, len(row.Rounds))
 		cells := []string{row.Name}
 		for _, c := range cs {
 			cells = append(cells, c.of(row))

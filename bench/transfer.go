@@ -31,7 +31,10 @@ func transferCases() []Case {
 	}
 	for i := range all {
 		c := &all[i]
-		c.Kind, c.Threads, c.Conns, c.Tuned = Transfer, 2, transferConns, true
+		c.Kind = Transfer
+		c.Threads = 2
+		c.Conns = transferConns
+		c.Tuned = true
 		c.Goal = Goal{AllMemory, 1, 0.5}
 	}
 	// Roost spends memory on these downloads if it has enough, so only the limited case has a goal.

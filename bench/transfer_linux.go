@@ -17,7 +17,8 @@ import (
 // measureTransfers runs a Transfer case. No time is measured, so the nodes and clients run in this process. Each
 // round starts the contestants anew, because they keep their memory.
 func (h *harness) measureTransfers(ctx context.Context, c Case, rounds int) (Result, error) {
-	res, entrants := Result{Case: c}, h.entrants(c)
+	res := Result{Case: c}
+	entrants := h.entrants(c)
 	for _, f := range entrants {
 		res.Rows = append(res.Rows, f.emptyRow())
 	}
@@ -116,14 +117,17 @@ func (r *runner) transfer(ctx context.Context, i int, received *atomic.Int64) {
 	limitSendBuffer(conn)
 
 	// The limit applies below HTTP, as on a slow link. conn has its TLS already.
-	c, slow := r.setup.c, &slowConn{Conn: conn, began: time.Now()}
+	c := r.setup.c
+	slow := &slowConn{Conn: conn, began: time.Now()}
 	client := http.Transport{Protocols: new(http.Protocols), DialContext: func(context.Context, string, string) (net.Conn, error) { return slow, nil }}
 	client.Protocols.SetHTTP1(c.Streams == 0)
 	client.Protocols.SetUnencryptedHTTP2(c.Streams > 0)
 	req, _ := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+host+c.Path, nil)
 	req.Header.Set("X-Key", userKey(i))
 	if c.Path == pathDeaf {
-		req.Method, req.Body, req.ContentLength = http.MethodPut, io.NopCloser(zeros{}), endlessSize
+		req.Method = http.MethodPut
+		req.Body = io.NopCloser(zeros{})
+		req.ContentLength = endlessSize
 	}
 	if c.Upgrade {
 		req.Header.Set("Connection", "upgrade")

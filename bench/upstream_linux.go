@@ -140,7 +140,7 @@ func (u *upstream) serve(c *upConn) {
 		left := copy(u.buf[:], c.in)
 		c.in = c.in[:0]
 		n, e := read(c.fd, u.buf[left:])
-		if e != 0 && e != unix.EAGAIN || e == 0 && n == 0 {
+		if (e != 0 && e != unix.EAGAIN) || (e == 0 && n == 0) {
 			u.drop(c)
 			return
 		}
@@ -191,7 +191,9 @@ func (u *upstream) parse(c *upConn, b []byte) (rest []byte, ok bool) {
 			if !bytes.HasPrefix(c.body[min(c.off, int64(len(c.body))):], b[:n]) {
 				c.broken = true
 			}
-			c.need, c.off, b = c.need-n, c.off+n, b[n:]
+			c.need = c.need - n
+			c.off = c.off + n
+			b = b[n:]
 			if c.need > 0 {
 				return nil, true
 			}
@@ -207,7 +209,10 @@ func (u *upstream) parse(c *upConn, b []byte) (rest []byte, ok bool) {
 				return nil, false
 			}
 			c.seq++
-			c.close, c.need, c.off, c.broken = h.close, h.length, 0, false
+			c.close = h.close
+			c.need = h.length
+			c.off = 0
+			c.broken = false
 			c.body = u.body
 			c.answer = u.answer(c, text)
 			if c.need > 0 {
@@ -216,7 +221,8 @@ func (u *upstream) parse(c *upConn, b []byte) (rest []byte, ok bool) {
 		}
 		c.out = c.answer
 		if c.broken {
-			c.out, c.close = []byte("HTTP/1.1 400 wrong body\r\nContent-Length: 0\r\nConnection: close\r\n\r\n"), true
+			c.out = []byte("HTTP/1.1 400 wrong body\r\nContent-Length: 0\r\nConnection: close\r\n\r\n")
+			c.close = true
 		}
 		if !u.flush(c) {
 			return b, c.fd >= 0

@@ -122,7 +122,8 @@ func grpcServer() func(node int, conn net.Conn) {
 			path := st.in.head.get(":path")
 			answer, known := answers[node][path]
 			if path == pathHead {
-				answer, known = grpcResponse(node, headSeen(seq, st.in.head)), true
+				answer = grpcResponse(node, headSeen(seq, st.in.head))
+				known = true
 			}
 			if posted, err := grpcContent(st.in.body); err != nil || !known || !bytes.HasPrefix(pattern, posted) {
 				answer = message{head: fields{}.with(":status", "400")}

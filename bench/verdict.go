@@ -35,12 +35,16 @@ func (r *Result) verdicts() (vs []Verdict) {
 		}
 		for _, g := range r.Case.goals() {
 			v := r.compare(row, r.better(g.Of), g.Of)
-			v.Goal, v.P50x, v.P99x, v.P999x = g, row.P50x, row.P99x, row.P999x
+			v.Goal = g
+			v.P50x = row.P50x
+			v.P99x = row.P99x
+			v.P999x = row.P999x
 			if !g.Of.relative() {
 				v.Spread = spread(g.Of.each(row.Rounds), g.Of.number)
 			}
 			if row.Invalid != "" {
-				v.Figure, v.OK = "-", "NO"
+				v.Figure = "-"
+				v.OK = "NO"
 			} else {
 				v.OK = r.judge(g, row.Median, v.Ratio)
 			}
@@ -62,13 +66,16 @@ func (r *Result) growth(earlier []Result) (vs []Verdict) {
 	if i < 0 {
 		return nil
 	}
-	large, small := r.valid("roost"), earlier[i].valid("roost")
+	large := r.valid("roost")
+	small := earlier[i].valid("roost")
 	if large == nil || small == nil {
 		return nil
 	}
 	for _, g := range r.Case.goals() {
 		v := r.compare(*large, small, g.Of)
-		v.Peer, v.Goal, v.Growth = r.Case.Smaller, Goal{g.Of, maxGrowth, maxGrowth}, true
+		v.Peer = r.Case.Smaller
+		v.Goal = Goal{g.Of, maxGrowth, maxGrowth}
+		v.Growth = true
 		v.OK = yes(v.Ratio <= maxGrowth)
 		vs = append(vs, v)
 	}
@@ -80,7 +87,10 @@ func (r *Result) compare(row Row, other *Row, f Figure) Verdict {
 	v := Verdict{Case: r.Case.Name, Name: row.Name, PeerFigure: "-", Figure: r.figure(f, row.Median), Goal: Goal{Of: f}, OK: "-"}
 	if other != nil {
 		rs := ratios(row.Rounds, other.Rounds, f.of)
-		v.Peer, v.PeerFigure, v.Ratio, v.Spread = other.Name, r.figure(f, other.Median), median(rs), spread(rs, times)
+		v.Peer = other.Name
+		v.PeerFigure = r.figure(f, other.Median)
+		v.Ratio = median(rs)
+		v.Spread = spread(rs, times)
 	}
 	return v
 }
@@ -131,9 +141,11 @@ func yes(ok bool) string {
 func summary(w io.Writer, vs []Verdict) error {
 	rows := [][]string{{"case", "", "better peer", "its", "Roost", "ratio", "spread", "must", "aim", "ok?", "p50 x", "p99 x", "p99.9 x"}}
 	for _, v := range vs {
-		must, aim := times(v.Goal.Must), times(v.Goal.Aim)
+		must := times(v.Goal.Must)
+		aim := times(v.Goal.Aim)
 		if f := v.Goal.Of; v.Goal.Must > 0 && !f.relative() && !v.Growth {
-			must, aim = f.format(v.Goal.Must), f.format(v.Goal.Aim)
+			must = f.format(v.Goal.Must)
+			aim = f.format(v.Goal.Aim)
 		}
 		rows = append(rows, []string{strings.TrimSpace(v.Case + " " + string(v.Goal.Of)), v.Name, cmp.Or(v.Peer, "-"), v.PeerFigure, v.Figure,
 			times(v.Ratio), cmp.Or(v.Spread, "-"), must, aim, v.OK, times(v.P50x), times(v.P99x), times(v.P999x)})

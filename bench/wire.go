@@ -61,7 +61,8 @@ func field(line []byte, name string) ([]byte, bool) {
 func request(c Case, key string) []byte { return requestTo(host, c, key) }
 
 func requestTo(host string, c Case, key string) []byte {
-	method, content := "GET", body(c.Post)
+	method := "GET"
+	content := body(c.Post)
 	if c.Agent {
 		content = agentBody(key)
 	}

@@ -8,7 +8,8 @@ import (
 
 // request2 is like request, but builds an HTTP/2 request or a gRPC call.
 func request2(c Case, key string) message {
-	method, scheme := "GET", "http"
+	method := "GET"
+	scheme := "http"
 	if c.Post > 0 || c.GRPC {
 		method = "POST"
 	}

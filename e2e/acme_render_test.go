@@ -22,7 +22,9 @@ func TestRenderedProgramsServeAutomaticCertificates(t *testing.T) {
 	for _, name := range []string{"nginx", "haproxy"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f, authority, secure := startFrontProxy(t, name), acmetest.Start(t, acmetest.Options{}), porttest.Free(t)
+			f := startFrontProxy(t, name)
+			authority := acmetest.Start(t, acmetest.Options{})
+			secure := porttest.Free(t)
 			authority.ValidateAt(f.addr, "")
 			f.listeners = fmt.Sprintf("plain: { address: %q, redirect: https }, web: { address: %q, tls: { acme: { directory: %q, ca: %q } } }",
 				f.addr, secure, authority.Directory, authority.CAFile)
@@ -83,7 +85,8 @@ func TestRenewedCertificateFileReloadsRenderedPrograms(t *testing.T) {
 	for _, name := range []string{"nginx", "haproxy"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f, authority := startFrontProxy(t, name), newCA(t)
+			f := startFrontProxy(t, name)
+			authority := newCA(t)
 			p := authority.issue(t, 1, "a.test")
 			if err := os.Symlink(p.key, p.cert+".key"); err != nil { // for HAProxy
 				t.Fatal(err)

@@ -65,7 +65,7 @@ func (s *acmeSite) awaitCertificate(t testing.TB, name string, ms ...*member) (c
 	waittest.Until(t, func() string {
 		for i, m := range ms {
 			got, err := s.Handshake(s.secure[m], name)
-			if err != nil || i > 0 && !got.Equal(cert) {
+			if err != nil || (i > 0 && !got.Equal(cert)) {
 				return fmt.Sprintf("%s does not serve the shared certificate for %s: handshake error %v; ACME status %+v", m.name, name, err, m.status(t).ACME)
 			}
 			cert = got
@@ -86,7 +86,8 @@ func startACMECluster(t testing.TB, store, challenge string) (s *acmeSite, leade
 	if store == "etcd" {
 		store = etcdtest.Start(t).URL()
 	} else {
-		store, settings = "sqlite", fmt.Sprintf("%s, balancer_key: %q", settings, gossipKey(t))
+		store = "sqlite"
+		settings = fmt.Sprintf("%s, balancer_key: %q", settings, gossipKey(t))
 	}
 	ms := newMembers(t, store, nodeList(echoes(t, 1)...))
 	s = newACMESite(t, acmetest.Options{}, ms, settings, fmt.Sprintf(guardedRoute, noName))
@@ -108,7 +109,8 @@ func (s *acmeSite) rename(t testing.TB, from, to string, ms ...*member) {
 
 // killLeaderDuringOrder returns the time from the kill until the others serve the certificate.
 func (s *acmeSite) killLeaderDuringOrder(t testing.TB, from string, leader *member, others []*member) time.Duration {
-	validating, killed := make(chan struct{}), make(chan struct{})
+	validating := make(chan struct{})
+	killed := make(chan struct{})
 	kill := sync.OnceFunc(func() { leader.kill(); close(killed) })
 	defer kill()
 	s.BeforeValidation.Store(new(sync.OnceFunc(func() { close(validating); <-killed })))
@@ -304,7 +306,8 @@ func BenchmarkStartWithManyCertificates(b *testing.B) {
 	ms := []*member{newMember(b, "empty", "127.0.0.1:1", freePorts(b, 3)), newMember(b, "full", "127.0.0.1:1", freePorts(b, 3))}
 	s := newACMESite(b, acmetest.Options{}, ms, fmt.Sprintf("names: [ %s ]", strings.Join(names, ", ")), "")
 	s.Down.Store(true)
-	dir, authority := filepath.Join(ms[1].state, "certificates"), pkitest.New(b, "many")
+	dir := filepath.Join(ms[1].state, "certificates")
+	authority := pkitest.New(b, "many")
 	os.Mkdir(dir, 0o700)
 	for _, name := range names {
 		leaf := authority.Issue(b, nil, name)

@@ -31,7 +31,8 @@ func TestAgentNodesJoinAndLeaveUnderLoad(t *testing.T) {
 		})
 	}
 	l := goRound(t, 200, ms[:2]...)
-	leaves, dies := startNodeWithAgent(t, "n2", ms[0]), startNodeWithAgent(t, "n3", ms[0])
+	leaves := startNodeWithAgent(t, "n2", ms[0])
+	dies := startNodeWithAgent(t, "n3", ms[0])
 	awaitNodes("n1", "n2", "n3")
 	l.begun(t, 200)
 	leaves.awaitSmallAgent(t)

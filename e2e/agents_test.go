@@ -44,7 +44,9 @@ announced:
 func newAnnouncedTo(t testing.TB, rules string) *member {
 	t.Helper()
 	m := newMember(t, "lb1", "", freePorts(t, 3))
-	m.key, m.config, m.more = gossipKey(t), announcingConfig, rules
+	m.key = gossipKey(t)
+	m.config = announcingConfig
+	m.more = rules
 	boot(t, m)
 	return m
 }

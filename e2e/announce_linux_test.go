@@ -32,7 +32,8 @@ func announcedServiceLifetime(t testing.TB) {
 	}
 	boot(t, ms...)
 	agree(t, ms)
-	agents, programs := map[string]*announcing{}, map[string]*process{}
+	agents := map[string]*announcing{}
+	programs := map[string]*process{}
 	run := func(name string) { programs[name] = startProcessOn(t, name, s.hosts[name].listen(t, 3000)) }
 	announce := func(name string) {
 		agents[name] = startAgent(t, s.hosts[name].command, name, ":7946", ms[0], "--name", "shop", "--domains", "shop.example.com", "--port", "3000", "--health", "/healthz", "--drain", "2s")
@@ -106,13 +107,14 @@ func announcedServiceLifetime(t testing.TB) {
 
 	errs := few{t: t}
 	defer errs.close()
-	calls, lost := l.finish(t), 0
+	calls := l.finish(t)
+	lost := 0
 	for _, c := range calls {
 		if !c.failed() && c.node != "client" {
 			continue
 		}
 		underWay := slices.ContainsFunc(deaths, func(d [2]time.Time) bool { return c.end.After(d[0]) && c.begin.Before(d[1]) })
-		if lost++; !underWay || c.node != programs["app3"].addr && c.node != "app3" {
+		if lost++; !underWay || (c.node != programs["app3"].addr && c.node != "app3") {
 			errs.Errorf("request failed or reached the default pool, but was not in flight on app3 when that was killed: %v", c)
 		}
 	}
@@ -129,7 +131,8 @@ func TestAnAgentStartsAServiceWithItsFirstRequest(t *testing.T) {
 	t.Parallel()
 	python := program(t, "python3")
 	m := newAnnouncedTo(t, "")
-	client, ports := clientOf(t, m.web, new(net.Dialer).DialContext), freePorts(t, 2)
+	client := clientOf(t, m.web, new(net.Dialer).DialContext)
+	ports := freePorts(t, 2)
 	a := startLocalAgent(t, "app1", m)
 	const settings = "domains: %s.example.com, address: 127.0.0.1, port: %s, command: [ %q, -m, %s, '%[2]s' ]"
 	a.put(t, "blocked", settings, "blocked", portIn(echoes(t, 1)[0]), python, "http.server")

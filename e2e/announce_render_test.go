@@ -19,12 +19,15 @@ func TestAnnouncementsReachNginxAndHAProxyAndBreakNeither(t *testing.T) {
 	for _, name := range []string{"nginx", "haproxy"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f, to, node := startFrontProxy(t, name), &member{gossip: porttest.Free(t), key: gossipKey(t)}, nodeWithBody(t, "shop")
+			f := startFrontProxy(t, name)
+			to := &member{gossip: porttest.Free(t), key: gossipKey(t)}
+			node := nodeWithBody(t, "shop")
 			f.configure(t, "gossip: { listen: %q, key: %q, member: lb }\nannounced: { domains: '*' }", to.gossip, to.key)
 			startLocalAgent(t, "app1", to, "--name", "shop", "--domains", "shop.test", "--port", portIn(node))
 			f.serves(t, "shop.test", "shop")
 
-			stranger, rnd := joinAsAgent(t, to), rand.New(rand.NewPCG(1, 1))
+			stranger := joinAsAgent(t, to)
+			rnd := rand.New(rand.NewPCG(1, 1))
 			one := func(usual ...string) string {
 				text := usual[rnd.IntN(len(usual))]
 				if rnd.IntN(4) == 0 {
@@ -36,7 +39,8 @@ func TestAnnouncementsReachNginxAndHAProxyAndBreakNeither(t *testing.T) {
 				last := core.Announcement{Service: "last", Domains: []string{fmt.Sprintf("round%d.test", round)}, Protocol: "http", Addr: node, Weight: core.WeightOne, Since: 1 << 62}
 				message := control.Announcements{Services: []core.Announcement{last}}
 				for range 100 {
-					a, n := last, fmt.Sprint(rnd.IntN(60))
+					a := last
+					n := fmt.Sprint(rnd.IntN(60))
 					a.Service, a.Protocol, a.Addr = core.ServiceID(one("s"+n, "S"+n, "s-"+n, "s."+n, "s_"+n, n)), one("http", "http", "h2c"), one(node)
 					a.Domains = []string{one(n+".test", "*."+n+".test", "shop.test", "roost.invalid", "*.invalid", "::"+n, "_"+n, "-"+n, strings.Repeat(n+".", 80)+"test")}
 					a.Key, a.Weight = one("", "none", "header:x-a", "cookie:a.b", "query:a", "{path[1]}-"), 1+rnd.Uint32N(core.MaxWeight)

@@ -17,7 +17,8 @@ import (
 
 func TestAddingAndRemovingServicesDropsNoWebSocket(t *testing.T) {
 	m := newAnnouncedTo(t, "")
-	client, port := clientOf(t, m.web, new(net.Dialer).DialContext), portIn(lounges(t, 1)[0])
+	client := clientOf(t, m.web, new(net.Dialer).DialContext)
+	port := portIn(lounges(t, 1)[0])
 	a := startLocalAgent(t, "app1", m, "--name", "s50-rooms", "--domains", "127.0.0.1", "--port", port) // its pool sorts into the middle of the others
 	awaitAnswer(t, client, "127.0.0.1", http.StatusOK)
 	c := gather(t, 200, 100, m.url)
@@ -112,7 +113,8 @@ func TestRejectedAnnouncementsAreReported(t *testing.T) {
 	t.Parallel()
 	token := gossipKey(t)
 	m := newAnnouncedTo(t, fmt.Sprintf("  - { domains: pay.example.com, token: %q }", token))
-	client, nodes := clientOf(t, m.web, new(net.Dialer).DialContext), echoes(t, 2)
+	client := clientOf(t, m.web, new(net.Dialer).DialContext)
+	nodes := echoes(t, 2)
 	good := startLocalAgent(t, "app3", m)
 	good.put(t, "shop", "domains: shop.example.com, port: %s, health: { probe: /healthz }", portIn(nodes[0]))
 	good.put(t, "pay", "domains: pay.example.com, port: %s, token: %q", portIn(nodes[0]), token)
@@ -161,7 +163,8 @@ func TestRejectedAnnouncementsAreReported(t *testing.T) {
 func TestRestartOfTheOnlyAgentLosesNoRequest(t *testing.T) {
 	t.Parallel()
 	m := newAnnouncedTo(t, "")
-	client, args := clientOf(t, m.web, new(net.Dialer).DialContext), []string{"--domains", "shop.example.com", "--port", portIn(echoes(t, 1)[0])}
+	client := clientOf(t, m.web, new(net.Dialer).DialContext)
+	args := []string{"--domains", "shop.example.com", "--port", portIn(echoes(t, 1)[0])}
 	a := startLocalAgent(t, "app1", m, args...)
 	awaitAnswer(t, client, "shop.example.com", http.StatusOK)
 	l := startLoad(t, 100, func(ctx context.Context, c *call) { exchange(ctx, client, "http://shop.example.com/", nil, c) })

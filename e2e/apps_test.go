@@ -89,7 +89,8 @@ func TestJitsiExample(t *testing.T) {
 			for _, room := range pathSpellings(name, strings.ToUpper(name)) {
 				nodes = append(nodes, c.get(tenant+"/"+room).seen().Node)
 			}
-			prefix, rooms := strings.ToLower(tenant), querySpellings(strings.ToLower(name))
+			prefix := strings.ToLower(tenant)
+			rooms := querySpellings(strings.ToLower(name))
 			return append(nodes, c.socket(prefix+"/xmpp-websocket?room="+rooms[0]).Node,
 				c.get(prefix+"/http-bind?room="+rooms[1]).seen().Node, c.get(prefix+"/conference-request/v1?room="+rooms[2]).seen().Node)
 		})

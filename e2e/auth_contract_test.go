@@ -104,7 +104,8 @@ func autheliaStandIn(t *testing.T) http.HandlerFunc {
 			io.WriteString(w, "portal")
 			return
 		}
-		original, method := originalURL(t, r), r.Header.Get("X-Forwarded-Method")
+		original := originalURL(t, r)
+		method := r.Header.Get("X-Forwarded-Method")
 		user, _, _ := r.BasicAuth()
 		if c, err := r.Cookie("authelia_session"); err == nil {
 			user = c.Value

@@ -209,7 +209,8 @@ func fetchStatus(page *tab) (status int) {
 // wantIdentity checks that a node received exactly one address, and its domain as the organisation.
 func wantIdentity(t testing.TB, got seen, email string) {
 	t.Helper()
-	emails, orgs := got.Header.Values(emailHeader), got.Header.Values(orgHeader)
+	emails := got.Header.Values(emailHeader)
+	orgs := got.Header.Values(orgHeader)
 	if !slices.Equal(emails, []string{email}) || !slices.Equal(orgs, strings.Split(email, "@")[1:]) {
 		t.Errorf("the node received the users %q of the organisations %q, want %s", emails, orgs, email)
 	}

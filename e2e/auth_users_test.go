@@ -15,7 +15,9 @@ import (
 
 func TestUsersFileIsReloadedAfterSwapsAndFaults(t *testing.T) {
 	t.Parallel()
-	dir, admin, node := t.TempDir(), porttest.Free(t), newNode(t, inspect("n1"))
+	dir := t.TempDir()
+	admin := porttest.Free(t)
+	node := newNode(t, inspect("n1"))
 	must := func(err error) {
 		t.Helper()
 		if err != nil {

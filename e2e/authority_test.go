@@ -60,7 +60,8 @@ func restoreBackup(t testing.TB) {
 	ms[1].must(t, "nodes", "weight", "n1", "2")
 	ms[2].must(t, "keys", "pin", "/pinned", "n3")
 	agree(t, ms)
-	was, today := ms[0].places(t), ms[0].status(t)
+	was := ms[0].places(t)
+	today := ms[0].status(t)
 	if today.Pools[0].Digest == yesterday.Pools[0].Digest {
 		t.Fatal("the table digest has not changed since the backup, so the restore would test nothing")
 	}

@@ -207,7 +207,7 @@ func (b *balancer) awaitNode(t testing.TB, id string, whole bool) core.NodeStatu
 	var n core.NodeStatus
 	waittest.Until(t, func() string {
 		n = b.nodeStatus(t, id)
-		if whole && n.Effective >= n.Weight || !whole && n.Effective == 0 {
+		if (whole && n.Effective >= n.Weight) || (!whole && n.Effective == 0) {
 			return ""
 		}
 		return fmt.Sprintf("node %s has effective weight %v of %v (verdict %s, reason %q), want %s", id, n.Effective, n.Weight, n.Verdict, n.Reason,

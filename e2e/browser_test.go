@@ -128,7 +128,8 @@ func (p *tab) call(method string, params cdp, result any) {
 }
 
 func (p *tab) try(method string, params cdp, result any) error {
-	c, answer := p.browser, make(chan cdpMessage, 1)
+	c := p.browser
+	answer := make(chan cdpMessage, 1)
 	c.mu.Lock()
 	c.lastID++
 	c.waiting[c.lastID] = answer

@@ -21,7 +21,9 @@ func TestMembersJoinByBucketAndSurviveItsOutage(t *testing.T) {
 	}
 	ms := newMembers(t, "sqlite", nodeList(echoes(t, 1)...))
 	for _, m := range ms {
-		m.key, m.join, m.command = "", []string{join}, withBucket
+		m.key = ""
+		m.join = []string{join}
+		m.command = withBucket
 	}
 	awaitStatus := func(m *member, status string, up int) {
 		t.Helper()

@@ -33,7 +33,9 @@ func newCA(t testing.TB) *ca {
 	a := &ca{dir: t.TempDir(), key: newKey(t)}
 	a.file = filepath.Join(a.dir, "ca.pem")
 	tmpl := template(1, "roost e2e authority")
-	tmpl.IsCA, tmpl.BasicConstraintsValid, tmpl.KeyUsage = true, true, x509.KeyUsageCertSign
+	tmpl.IsCA = true
+	tmpl.BasicConstraintsValid = true
+	tmpl.KeyUsage = x509.KeyUsageCertSign
 	der, err := x509.CreateCertificate(rand.Reader, tmpl, tmpl, &a.key.PublicKey, a.key)
 	if err != nil {
 		t.Fatal(err)

@@ -113,7 +113,8 @@ func command(t testing.TB, limit time.Duration, dir, path string, args ...string
 	cmd := exec.CommandContext(ctx, path, args...)
 	cmd.Dir = dir
 	var out, errs bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &errs
+	cmd.Stdout = &out
+	cmd.Stderr = &errs
 	tie(cmd)
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }
 	cmd.WaitDelay = 5 * time.Second

@@ -86,8 +86,10 @@ func newShop(t *testing.T, startNode func(t testing.TB, name, addr string) *proc
 	for _, name := range []string{"old", "n1", "n2", "n3"} {
 		s.nodes[name] = startNode(t, name, "127.0.0.1:0")
 	}
-	cert, pages := s.issuer.issue(t, 7, "localhost", "127.0.0.1"), newNode(t, http.FileServer(http.Dir("testdata")))
-	bin, admin := roostBinary(t), porttest.Free(t)
+	cert := s.issuer.issue(t, 7, "localhost", "127.0.0.1")
+	pages := newNode(t, http.FileServer(http.Dir("testdata")))
+	bin := roostBinary(t)
+	admin := porttest.Free(t)
 	s.config = fmt.Sprintf(shopConfig, porttest.Free(t), cert.cert, cert.key, porttest.Free(t), pages, admin)
 	s.configure(t, "old")
 	s.balancer = launchBinary(t, bin, 2, shortDir(t), admin, "-c", s.file)
@@ -151,7 +153,8 @@ func (s *shop) busiest(t *testing.T) (node *process) {
 		for _, p := range s.status(t).Pools {
 			for _, n := range p.Nodes {
 				if n.InFlight > most {
-					node, most = s.nodes[string(n.ID)], n.InFlight
+					node = s.nodes[string(n.ID)]
+					most = n.InFlight
 				}
 			}
 		}

@@ -81,7 +81,8 @@ func newMembers(t testing.TB, store, nodes string) (ms []*member) {
 	free := freePorts(t, 9)
 	for i := range 3 {
 		m := newMember(t, fmt.Sprintf("lb%d", i+1), nodes, free[3*i:])
-		m.key, m.store = key, store
+		m.key = key
+		m.store = store
 		ms = append(ms, m)
 	}
 	if key != "" {

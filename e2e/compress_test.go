@@ -61,7 +61,8 @@ func TestClientsReadCompressedResponses(t *testing.T) {
 		}
 	}))
 	b, issuer := serveCompressing(t, node, fmt.Sprintf("{ match: { path: /own }, respond: { file: %q } },", file))
-	clear, secret := "http://"+b.addrs["clear"], "https://"+b.addrs["secret"]
+	clear := "http://" + b.addrs["clear"]
+	secret := "https://" + b.addrs["secret"]
 
 	t.Run("curl", func(t *testing.T) {
 		for _, version := range []string{"1.1", "2"} {
@@ -115,7 +116,7 @@ func TestClientsReadCompressedResponses(t *testing.T) {
 						truncated: await fetch("/dies").then(r => r.text()).then(() => false, () => true) };
 				})()`, coding), &got)
 				cacheable := origin == clear // Chromium caches nothing from a site with an untrusted certificate
-				if got.Text != script || got.Cached != script || got.Coding != coding || got.Protocol != protocol || cacheable && !got.Revalidated || !got.Truncated {
+				if got.Text != script || got.Cached != script || got.Coding != coding || got.Protocol != protocol || (cacheable && !got.Revalidated) || !got.Truncated {
 					t.Errorf("fetch as %s over %s: %d and %d bytes as %q over %s, revalidated: %t, truncation detected: %t; want %d bytes twice, %t and true",
 						coding, protocol, len(got.Text), len(got.Cached), got.Coding, got.Protocol, got.Revalidated, got.Truncated, len(script), cacheable)
 				}
@@ -142,7 +143,8 @@ require("http").createServer((req, res) => {
 
 func TestCompressedResponsesAreRevalidatedByRealServers(t *testing.T) {
 	t.Parallel()
-	dir, script := t.TempDir(), compressibleScript()
+	dir := t.TempDir()
+	script := compressibleScript()
 	file := filepath.Join(dir, "app.js")
 	if err := os.WriteFile(file, []byte(script), 0o600); err != nil {
 		t.Fatal(err)
@@ -169,9 +171,11 @@ func TestCompressedResponsesAreRevalidatedByRealServers(t *testing.T) {
 				return value
 			}
 			tag := received(first, "ETag")
-			condition, validator := "If-None-Match: ", tag
+			condition := "If-None-Match: "
+			validator := tag
 			if name == "Go" { // Go's file server sends no ETag
-				condition, validator = "If-Modified-Since: ", received(first, "Last-Modified")
+				condition = "If-Modified-Since: "
+				validator = received(first, "Last-Modified")
 			} else if !strings.HasSuffix(tag, `-roost-zstd"`) {
 				t.Errorf("ETag of the compressed response = %s, want the suffix -roost-zstd", tag)
 			}

@@ -78,7 +78,8 @@ func gather(t testing.TB, n, rate int, url func(path string) string) *crowd {
 	t.Helper()
 	c := &crowd{url: url, stop: make(chan struct{})}
 	c.join(t, n)
-	kept, fresh := newClient(t, false), newClient(t, false)
+	kept := newClient(t, false)
+	fresh := newClient(t, false)
 	kept.Transport.(*http.Transport).IdleConnTimeout = idleAtMost
 	dial := func(ctx context.Context, network, address string) (net.Conn, error) {
 		began := time.Now()
@@ -90,7 +91,8 @@ func gather(t testing.TB, n, rate int, url func(path string) string) *crowd {
 		timed.wrote.Store(&began)
 		return timed, nil
 	}
-	kept.Transport.(*http.Transport).DialContext, fresh.Transport.(*http.Transport).DialContext = dial, dial
+	kept.Transport.(*http.Transport).DialContext = dial
+	fresh.Transport.(*http.Transport).DialContext = dial
 	fresh.Transport.(*http.Transport).DisableKeepAlives = true
 	c.load = startLoad(t, rate, func(ctx context.Context, k *call) {
 		client := kept
@@ -108,10 +110,11 @@ func gather(t testing.TB, n, rate int, url func(path string) string) *crowd {
 			}
 		}})
 		exchange(ctx, client, url(fmt.Sprintf("/r/f%d?ms=%d", k.n%200, k.n%30)), body, k)
-		closed := k.connections > 1 || k.status == 0 && !errors.Is(k.err, context.DeadlineExceeded)
+		closed := k.connections > 1 || (k.status == 0 && !errors.Is(k.err, context.DeadlineExceeded))
 		if closed && !previous.IsZero() && time.Since(previous) >= idleGrace {
 			t.Logf("repeating a call that a stall delayed beyond the grace time: %v", k)
-			k.connections, k.err = 0, nil
+			k.connections = 0
+			k.err = nil
 			exchange(ctx, fresh, url(fmt.Sprintf("/r/f%d", k.n%200)), body, k)
 		}
 	})
@@ -184,7 +187,9 @@ func (c *crowd) disperse(t testing.TB) {
 	c.wg.Wait()
 	few := few{t: t}
 	defer few.close()
-	failed, dropped, messages := 0, 0, 0
+	failed := 0
+	dropped := 0
+	messages := 0
 	for _, k := range calls {
 		if k.failed() {
 			failed++

@@ -25,7 +25,8 @@ type curlResult struct {
 func curl(t *testing.T, args ...string) curlResult {
 	t.Helper()
 	dir := t.TempDir()
-	head, body := filepath.Join(dir, "head"), filepath.Join(dir, "body")
+	head := filepath.Join(dir, "head")
+	body := filepath.Join(dir, "body")
 	out, errs, code := command(t, time.Minute, dir, program(t, "curl"), append([]string{"-sSv", "--noproxy", "*", "-D", head, "-o", body,
 		"-w", "%{http_version} %{response_code} %{size_upload}"}, args...)...)
 	c := curlResult{verbose: errs, code: code}

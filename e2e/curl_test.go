@@ -28,7 +28,8 @@ listeners:
 pools: { default: { nodes: [ "n1=%s" ] } }
 admin: { listen: "ADMIN" }
 `, cert.cert, cert.key, node))
-	clear, secret := "http://"+b.addrs["clear"], "https://"+b.addrs["secret"]
+	clear := "http://" + b.addrs["clear"]
+	secret := "https://" + b.addrs["secret"]
 	for _, c := range []struct {
 		name, version, url string
 		args               []string
@@ -78,7 +79,8 @@ admin: { listen: "ADMIN" }
 func TestCurlSendsBodies(t *testing.T) {
 	t.Parallel()
 	b := serve(t, "--nodes", nodeList(newNode(t, inspect("n1")), newNode(t, inspect("n2"))))
-	small, big := bytes.Repeat([]byte("small "), 100), bytes.Repeat([]byte("a big body "), 1<<20)
+	small := bytes.Repeat([]byte("small "), 100)
+	big := bytes.Repeat([]byte("a big body "), 1<<20)
 	file := func(content []byte) string {
 		name := filepath.Join(t.TempDir(), "body")
 		if err := os.WriteFile(name, content, 0o600); err != nil {
@@ -86,7 +88,8 @@ func TestCurlSendsBodies(t *testing.T) {
 		}
 		return name
 	}
-	smallFile, bigFile := file(small), file(big)
+	smallFile := file(small)
+	bigFile := file(big)
 	const chunked = "Transfer-Encoding: chunked"
 	for _, c := range []struct {
 		name    string
@@ -238,7 +241,7 @@ func TestCurlReceivesEveryKindOfResponse(t *testing.T) {
 					args = append(args, "-I")
 				}
 				got := curl(t, args...)
-				if got.code != 0 || got.status != c.status || c.path != "/away" && c.method != "HEAD" && got.body != c.body {
+				if got.code != 0 || got.status != c.status || (c.path != "/away" && c.method != "HEAD" && got.body != c.body) {
 					t.Errorf("curl: exit code %d, status %s, body %q; want 0, %s, %q\n%s", got.code, got.status, got.body, c.status, c.body, got.verbose)
 				}
 				if version == "1.0" {
@@ -330,7 +333,8 @@ func TestListenersServeTCPAndUnixSockets(t *testing.T) {
 func TestReplacedCertificateIsServed(t *testing.T) {
 	t.Parallel()
 	issuer := newCA(t)
-	one, two := issuer.issue(t, 11, "one.example"), issuer.issue(t, 12, "two.example", "*.two.example")
+	one := issuer.issue(t, 11, "one.example")
+	two := issuer.issue(t, 12, "two.example", "*.two.example")
 	b := serveConfig(t, 1, fmt.Sprintf(certsConfig, one.cert, one.key, two.cert, two.key, newNode(t, inspect("n1"))))
 	serial := func(name, want string) string {
 		got, err := serialOf(b.addr, name, issuer.trust())

@@ -113,7 +113,8 @@ func checkHomes(t testing.TB, homes [fleetKeys]string, victim string, calls []*c
 	t.Helper()
 	errs := few{t: t}
 	defer errs.close()
-	why, orphans := map[string]int{}, map[string]int{}
+	why := map[string]int{}
+	orphans := map[string]int{}
 	for _, c := range calls {
 		if c.failed() {
 			continue

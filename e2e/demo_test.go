@@ -48,13 +48,15 @@ func runDemo(t testing.TB, flags ...string) {
 	if roost < 1 || roost >= robin {
 		t.Errorf("cold starts per function before the kill = %v, want at least 1 and fewer than round robin's %v", roost, robin)
 	}
-	restarted, home := figure(`cold starts: ([\d,]+) of functions that lost their home`), figure(`lost their home \([\d,]+ of ([\d,]+) were called`)
+	restarted := figure(`cold starts: ([\d,]+) of functions that lost their home`)
+	home := figure(`lost their home \([\d,]+ of ([\d,]+) were called`)
 	if restarted == 0 || home == 0 {
 		t.Errorf("the killed node was home to %v functions, and %v restarted elsewhere; want both above 0", home, restarted)
 	}
 	measure(t, "restarts/lost-home", restarted/home, 1)
 	measure(t, "other-restarts/lost-home", figure(`never called before, ([\d,]+) of all others`)/home, 0.25)
-	failed, calls := figure(`Failed calls: ([\d,]+) of [\d,]+ through Roost`), figure(`Failed calls: [\d,]+ of ([\d,]+) through Roost`)
+	failed := figure(`Failed calls: ([\d,]+) of [\d,]+ through Roost`)
+	calls := figure(`Failed calls: [\d,]+ of ([\d,]+) through Roost`)
 	measure(t, "failed-calls", failed, 20)
 	if failed > calls/20 { // more than can have been in flight on the killed node
 		t.Errorf("%v of %v calls through Roost failed, want at most 5 %%", failed, calls)

@@ -70,7 +70,9 @@ func TestAHundredRenderedChangesLoseNoRequest(t *testing.T) {
 				l.begun(t, 20)
 				s = change(i)
 			}
-			calls, repeated, errs := l.finish(t), 0, few{t: t}
+			calls := l.finish(t)
+			repeated := 0
+			errs := few{t: t}
 			defer errs.close()
 			for _, c := range calls {
 				if repeated += c.connections - 1; c.err != nil || c.status != http.StatusOK || c.connections > 2 {
@@ -91,7 +93,8 @@ func TestAHundredRenderedChangesLoseNoRequest(t *testing.T) {
 func TestHAProxyDrainsANodeWithoutAReload(t *testing.T) {
 	t.Parallel()
 	f := startFrontProxy(t, "haproxy")
-	arrived, answer := make(chan struct{}), make(chan string, 1)
+	arrived := make(chan struct{})
+	answer := make(chan string, 1)
 	released, release := context.WithCancel(t.Context())
 	defer release()
 	slow := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -127,9 +130,13 @@ func TestHAProxyDrainsANodeWithoutAReload(t *testing.T) {
 
 func TestNginxKeepsServingAfterABadRender(t *testing.T) {
 	t.Parallel()
-	f, a, b := startFrontProxy(t, "nginx"), nodeWithBody(t, "a"), nodeWithBody(t, "b")
+	f := startFrontProxy(t, "nginx")
+	a := nodeWithBody(t, "a")
+	b := nodeWithBody(t, "b")
 	f.change(t, func() { f.configure(t, onlyNode, a) })
-	good, settings, listeners := f.text(t), f.settings, f.listeners
+	good := f.text(t)
+	settings := f.settings
+	listeners := f.listeners
 	fails := func(words string) {
 		t.Helper()
 		f.configure(t, onlyNode, b)
@@ -164,7 +171,8 @@ func TestNginxKeepsServingAfterABadRender(t *testing.T) {
 	f.settings, f.listeners = settings+", timeout: 3s", fmt.Sprintf("%s, x: { address: %q }", listeners, taken.Addr())
 	fails("rolled back after the reload")
 
-	f.settings, f.listeners = settings+", template: own.tmpl", listeners
+	f.settings = settings + ", template: own.tmpl"
+	f.listeners = listeners
 	f.write(t, "own.tmpl", `{{range .Listeners}}server { listen {{.Address}};
 		{{range .Routes}}location / { proxy_pass http://{{(index .Pool.Nodes 0).Address}}; }{{end}} }{{end}}`)
 	f.configure(t, onlyNode, b)
@@ -177,7 +185,9 @@ func TestNginxKeepsServingAfterABadRender(t *testing.T) {
 
 func TestRoostRestartAndUpgradeDoNotReloadNginx(t *testing.T) {
 	t.Parallel()
-	f, a, b := startFrontProxy(t, "nginx"), nodeWithBody(t, "a"), nodeWithBody(t, "b")
+	f := startFrontProxy(t, "nginx")
+	a := nodeWithBody(t, "a")
+	b := nodeWithBody(t, "b")
 	settings := f.settings
 	f.settings += ", listeners: []" // at first, Roost itself listens on the port
 	f.change(t, func() { f.configure(t, onlyNode, a) })
@@ -235,7 +245,8 @@ func TestRenderRunsCustomTestAndReloadCommands(t *testing.T) {
 
 func TestNginxRoutesLongHostNames(t *testing.T) {
 	t.Parallel()
-	f, long := startFrontProxy(t, "nginx"), strings.Repeat("x", 60)+".test"
+	f := startFrontProxy(t, "nginx")
+	long := strings.Repeat("x", 60) + ".test"
 	f.change(t, func() {
 		f.configure(t, `routes: [ { match: { host: a.%[1]s }, pool: a }, { match: { host: "*.%[1]s" }, pool: b }, { match: { host: "*.test" }, pool: c } ]
 pools: { a: { nodes: [ %[2]q ] }, b: { nodes: [ %[3]q ] }, c: { nodes: [ %[4]q ] } }`, long, nodeWithBody(t, "a"), nodeWithBody(t, "b"), nodeWithBody(t, "c"))
@@ -249,7 +260,10 @@ func TestRoostNginxAndHAProxyRedirectAlike(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"roost", "nginx", "haproxy"} {
 		t.Run(name, func(t *testing.T) {
-			plain, trusting, wary, node := porttest.Free(t), porttest.Free(t), porttest.Free(t), nodeWithBody(t, "served")
+			plain := porttest.Free(t)
+			trusting := porttest.Free(t)
+			wary := porttest.Free(t)
+			node := nodeWithBody(t, "served")
 			cert := newCA(t).issue(t, 1, "a.test")
 			if err := os.Symlink(cert.key, cert.cert+".key"); err != nil {
 				t.Fatal(err)

@@ -97,7 +97,9 @@ func openRoost(t *testing.T, node string) string {
 }
 
 func openHAProxy(t *testing.T, node string) string {
-	path, addr, conf := program(t, "haproxy"), porttest.Free(t), filepath.Join(t.TempDir(), "haproxy.cfg")
+	path := program(t, "haproxy")
+	addr := porttest.Free(t)
+	conf := filepath.Join(t.TempDir(), "haproxy.cfg")
 	if err := os.WriteFile(conf, fmt.Appendf(nil, haproxyOracle, addr, node), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -106,7 +108,9 @@ func openHAProxy(t *testing.T, node string) string {
 }
 
 func openNginx(t *testing.T, node string) string {
-	path, addr, dir := program(t, "nginx"), porttest.Free(t), t.TempDir()
+	path := program(t, "nginx")
+	addr := porttest.Free(t)
+	dir := t.TempDir()
 	conf := filepath.Join(dir, "nginx.conf")
 	if err := os.WriteFile(conf, fmt.Appendf(nil, nginxOracle, dir, addr, node), 0o600); err != nil {
 		t.Fatal(err)
@@ -124,7 +128,8 @@ func TestRoostParsesMessagesLikeHAProxyAndNginx(t *testing.T) {
 		t.Fatalf("found no corpus files in testdata/differential (error %v)", err)
 	}
 	var cases []*differ.Case
-	in, texts := map[*differ.Case]string{}, map[string]string{}
+	in := map[*differ.Case]string{}
+	texts := map[string]string{}
 	for _, f := range files {
 		text, err := os.ReadFile(f)
 		if err != nil {
@@ -180,7 +185,8 @@ func TestRoostParsesMessagesLikeHAProxyAndNginx(t *testing.T) {
 			if oracles == nil {
 				return
 			}
-			haproxy, nginx := oracles[0].made[c], oracles[1].made[c]
+			haproxy := oracles[0].made[c]
+			nginx := oracles[1].made[c]
 			others := haproxy.Common()
 			differs := others == nginx.Common() && others != ours.Common()
 			switch {

@@ -22,7 +22,8 @@ exec node -e 'require("http").get("http://127.0.0.1:3000/health", { agent: false
 
 func TestContainerWithHealthCheckStopsWhenIdle(t *testing.T) {
 	t.Parallel()
-	e, bin := newDockerEngine(t), worldReadableRoost(t)
+	e := newDockerEngine(t)
+	bin := worldReadableRoost(t)
 	program(t, "node")
 	e.importImage(t, "app", map[string]string{"server.js": checkedServer, "check": healthCheck}, `CMD ["node", "/server.js"]`)
 	const run = "docker run --rm --label test=DIR --health-cmd /check --health-interval 1s " + hostPrograms

@@ -77,7 +77,7 @@ func (e *dockerEngine) awaitPool(t *testing.T, container, problem string, nodes 
 		}
 		slices.Sort(got)
 		problems := fmt.Sprint(s.Problems)
-		if !slices.Equal(got, nodes) || !strings.Contains(problems, problem) || problem == "" && len(s.Problems) > 0 {
+		if !slices.Equal(got, nodes) || !strings.Contains(problems, problem) || (problem == "" && len(s.Problems) > 0) {
 			return fmt.Sprintf("nodes %q and problems %s, want %q and %q", got, problems, nodes, problem)
 		}
 		return ""
@@ -262,7 +262,10 @@ func testComposeExample(t *testing.T, e *dockerEngine) {
 	t.Run("in a browser", func(t *testing.T) {
 		// The browser runs outside the network namespace of the engine's host.
 		host := newNode(t, &httputil.ReverseProxy{Transport: e.transport(),
-			Rewrite: func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", "127.0.0.1:7070" }})
+			Rewrite: func(r *httputil.ProxyRequest) {
+				r.Out.URL.Scheme = "http"
+				r.Out.URL.Host = "127.0.0.1:7070"
+			}})
 		browser := startChromium(t)
 		browser.newTab(t).open("http://" + host + "/ui").await(showsLogin)
 		browser.newTab(t).open("http://" + host + path).await(showsView + ` && document.body.innerText.includes("shop-app-")`)

@@ -15,7 +15,8 @@ setTimeout(() => server.listen(process.env.PORT || 3000), 1000)`
 
 func TestDockerContainersRunAsServices(t *testing.T) {
 	t.Parallel()
-	e, bin := newDockerEngine(t), worldReadableRoost(t)
+	e := newDockerEngine(t)
+	bin := worldReadableRoost(t)
 	program(t, "node")
 	e.importImage(t, "app", map[string]string{"server.js": lateServer}, `CMD ["node", "/server.js"]`)
 	const run = "docker run --rm --label test=DIR " + hostPrograms
@@ -114,7 +115,8 @@ func TestDockerContainersRunAsServices(t *testing.T) {
 
 func TestContainerCommandsThatCannotWorkAreRefused(t *testing.T) {
 	t.Parallel()
-	bin, dir := roostBinary(t), shortDir(t)
+	bin := roostBinary(t)
+	dir := shortDir(t)
 	for line, remedy := range map[string]string{
 		"docker run -d app":           `remove "--detach"`,
 		"docker compose up":           "nodes of a pool",

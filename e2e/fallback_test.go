@@ -19,7 +19,8 @@ func TestFallbackWhileNoNodeIsHealthy(t *testing.T) {
 		}
 		fmt.Fprint(w, "main")
 	}))
-	config, wanted := "", map[string]string{}
+	config := ""
+	wanted := map[string]string{}
 	routes := "routes:\n"
 	for fallback, want := range map[string]string{"try": "main", "refuse": "503", "sorry": "sorry"} {
 		for _, owner := range []string{"none", "available"} {

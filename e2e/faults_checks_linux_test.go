@@ -89,7 +89,8 @@ func (c *faultCluster) tablesDiffer() string {
 
 // routesDiffer checks that the balancers that serve clients send each key to the same node.
 func (c *faultCluster) routesDiffer() string {
-	targets, pools := c.traffic.targets(), faultPools()
+	targets := c.traffic.targets()
+	pools := faultPools()
 	states := make([]string, len(pools))
 	var all sync.WaitGroup
 	for i, pool := range pools {

@@ -117,7 +117,7 @@ func (o *faultOperator) read(m *faultMachine) (values []bool) {
 			continue
 		}
 		values = append(values, slices.ContainsFunc(nodesInPool(status, e.pool), func(n core.NodeStatus) bool {
-			return string(n.ID) == e.name && (e.kind == "node" && len(n.Sources) > 0 || e.kind == "drain" && n.Held != nil || e.kind == "weight" && n.Weight == 3)
+			return string(n.ID) == e.name && ((e.kind == "node" && len(n.Sources) > 0) || (e.kind == "drain" && n.Held != nil) || (e.kind == "weight" && n.Weight == 3))
 		}))
 	}
 	return values

@@ -30,11 +30,15 @@ var (
 
 func TestClusterKeepsItsPromisesUnderFaults(t *testing.T) {
 	t.Parallel()
-	seed, stores, names := *faultSeed, *faultStores, *faultNames
+	seed := *faultSeed
+	stores := *faultStores
+	names := *faultNames
 	limit := agreementTime + 5*time.Second // the stores share the machine
 	if seed == 0 {
 		// Three short rounds, in which no check depends on the machine's speed.
-		seed, stores, names = 869, "gossip", "upgrade,full-disk,isolate,empty-disk,agent-crash"
+		seed = 869
+		stores = "gossip"
+		names = "upgrade,full-disk,isolate,empty-disk,agent-crash"
 		limit = promptly
 	}
 	for store := range strings.SplitSeq(stores, ",") {
@@ -62,7 +66,7 @@ func TestClusterKeepsItsPromisesUnderFaults(t *testing.T) {
 func planFaults(seed uint64, kinds []fault, rounds int) (plan []faultRound) {
 	rnd := rand.New(rand.NewPCG(seed, 0))
 	var deck []fault
-	for len(plan) < max(rounds, 1) || rounds == 0 && len(deck) > 0 {
+	for len(plan) < max(rounds, 1) || (rounds == 0 && len(deck) > 0) {
 		if len(deck) == 0 {
 			deck = slices.Clone(kinds)
 			rnd.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })

@@ -67,7 +67,8 @@ func BenchmarkLeaderFailure(b *testing.B) {
 				})
 				var noticed, replaced time.Duration
 				waittest.For(t, "the other balancers detect the failed leader and replace it", func() bool {
-					missed, led := true, true
+					missed := true
+					led := true
 					for _, m := range machines[1:] {
 						members := m.api.status(t).Members
 						missed = missed && slices.ContainsFunc(members.Members, func(m core.MemberStatus) bool { return m.ID == leader && !m.Heard })

@@ -203,10 +203,10 @@ func (f *faultTraffic) visitStatefulKeys() {
 
 func (f *faultTraffic) failureAllowed(m *faultMachine, pool string, c *call) bool {
 	return f.allowed(anyFailure, m, c) ||
-		errors.Is(c.err, syscall.ECONNREFUSED) && f.allowed(refusedConnection, m, c) ||
-		pool == "strict" && c.status == http.StatusServiceUnavailable && f.allowed(strictRefusal, m, c) ||
-		(pool == "strict" || pool == "rooms") && c.status >= 500 && f.allowed(ownerFailure, m, c) ||
-		(pool == "sessions" || pool == "tenants") && c.status >= 500 && f.allowed(statefulFailure, m, c)
+		(errors.Is(c.err, syscall.ECONNREFUSED) && f.allowed(refusedConnection, m, c)) ||
+		(pool == "strict" && c.status == http.StatusServiceUnavailable && f.allowed(strictRefusal, m, c)) ||
+		((pool == "strict" || pool == "rooms") && c.status >= 500 && f.allowed(ownerFailure, m, c)) ||
+		((pool == "sessions" || pool == "tenants") && c.status >= 500 && f.allowed(statefulFailure, m, c))
 }
 
 func (f *faultTraffic) allowedNow(s symptom, m *faultMachine) bool {

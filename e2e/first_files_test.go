@@ -20,7 +20,8 @@ func TestFirstFilesOfTheManualKeepParallelRequestsTogether(t *testing.T) {
 		file := firstFile.FindStringSubmatch(readText(t, "..", page))[1]
 		nodes := echoes(t, 3)
 		file = strings.NewReplacer(":8080", ":0", "127.0.0.1:9001", nodes[0], "127.0.0.1:9002", nodes[1], "127.0.0.1:9003", nodes[2]).Replace(file)
-		b, client := serveConfig(t, 1, file+"admin: { listen: ADMIN }\n"), newClient(t, false)
+		b := serveConfig(t, 1, file+"admin: { listen: ADMIN }\n")
+		client := newClient(t, false)
 		var mu sync.Mutex
 		reached := map[string]int{}
 		var browser sync.WaitGroup

@@ -98,10 +98,12 @@ func TestFnlbDocumentedCommandsWorkUnchanged(t *testing.T) {
 			t.Errorf("curl %s: exit code %d, output %q; want 0, %q\n%s", strings.Join(args, " "), code, out, want, stderr)
 		}
 	}
-	both, gone := fmt.Sprintf(`{"nodes":{%q:"online",%q:"online"}}`, first(a.addr, b.addr), second(a.addr, b.addr)), "127.0.0.1:9"
+	both := fmt.Sprintf(`{"nodes":{%q:"online",%q:"online"}}`, first(a.addr, b.addr), second(a.addr, b.addr))
+	gone := "127.0.0.1:9"
 	for _, shared := range []bool{true, false} {
 		t.Run(map[bool]string{true: "one port", false: "a port of its own for management"}[shared], func(t *testing.T) {
-			addr, mgmt := porttest.Free(t), porttest.Free(t)
+			addr := porttest.Free(t)
+			mgmt := porttest.Free(t)
 			args := []string{"--nodes", a.addr, "-listen", addr, "-hc-interval", "1"}
 			if shared {
 				mgmt = addr
@@ -195,7 +197,8 @@ func testSharedNodeTable(t *testing.T, db string, server *dbtest.Server) {
 	flags := func(addr string, more ...string) []string {
 		return append([]string{"-listen", addr, "-mgmt-listen", addr, "-db", db, "-hc-interval", "1"}, more...)
 	}
-	one, two := porttest.Free(t), porttest.Free(t)
+	one := porttest.Free(t)
+	two := porttest.Free(t)
 	lb1 := fnlb(t, flags(one, "-nodes", a.addr)...)
 	awaitLine(t, lb1, "msg=listening")
 	lb2 := fnlb(t, flags(two)...)
@@ -236,7 +239,9 @@ func testSharedNodeTable(t *testing.T, db string, server *dbtest.Server) {
 // TestFnlbIsUpgradedInPlace upgrades fnlb with an SQLite table of nodes. The flag -state creates the socket for roost upgrade.
 func TestFnlbIsUpgradedInPlace(t *testing.T) {
 	a, b := newFnNode(t, "a"), newFnNode(t, "b")
-	addr, mgmt, state := porttest.Free(t), porttest.Free(t), shortDir(t)
+	addr := porttest.Free(t)
+	mgmt := porttest.Free(t)
+	state := shortDir(t)
 	lb := fnlb(t, "-listen", addr, "-mgmt-listen", mgmt, "-state", state, "-db", "sqlite3://"+filepath.Join(state, "fn.db"), "-nodes", a.addr+","+b.addr)
 	awaitLine(t, lb, "msg=listening")
 	curl := program(t, "curl")
@@ -343,7 +348,7 @@ func TestFnClientInvokesThroughTheBalancer(t *testing.T) {
 			t.Fatalf("invocation: status %d, body %q, header %v; want 200, the payload echoed and Fn-Call-Id: 01CALL", resp.StatusCode, body, resp.Header)
 		}
 	}
-	if x, y := a.invoked.Load(), b.invoked.Load(); x+y != 10 || x != 0 && y != 0 {
+	if x, y := a.invoked.Load(), b.invoked.Load(); x+y != 10 || (x != 0 && y != 0) {
 		t.Errorf("the nodes received %d and %d invocations, want all 10 on one node", x, y)
 	}
 

@@ -25,7 +25,8 @@ type frontProxy struct {
 
 func startFrontProxy(t *testing.T, name string) *frontProxy {
 	t.Helper()
-	path, idle := program(t, name), porttest.Free(t)
+	path := program(t, name)
+	idle := porttest.Free(t)
 	f := &frontProxy{name: name, dir: shortDir(t), addr: porttest.Free(t), balancer: &balancer{state: shortDir(t), admin: porttest.Free(t)}}
 	f.listeners = fmt.Sprintf("web: { address: %q }", f.addr)
 	f.write(t, "roost.conf", "")
@@ -91,7 +92,7 @@ func (f *frontProxy) await(t *testing.T, state, words string) (s core.RenderStat
 		if all := f.status(t).Render; len(all) > 0 {
 			s = all[0]
 		}
-		if s.State != state || !strings.Contains(s.Problem, words) || words == "" && s.Problem != "" {
+		if s.State != state || !strings.Contains(s.Problem, words) || (words == "" && s.Problem != "") {
 			return fmt.Sprintf("render status = %+v, want state %s and problem %q", s, state, words)
 		}
 		return ""

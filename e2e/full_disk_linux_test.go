@@ -15,7 +15,9 @@ func TestUpgradeOnAFullDiskMovesNoKey(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			state, setFull := smallDisk(t)
-			file, admin, nodes := filepath.Join(t.TempDir(), "roost.yaml"), porttest.Free(t), echoes(t, 4)
+			file := filepath.Join(t.TempDir(), "roost.yaml")
+			admin := porttest.Free(t)
+			nodes := echoes(t, 4)
 			configure := func(count int) {
 				replaceFile(t, file, "listeners: { web: { address: '127.0.0.1:0', debug_header: true } }\nadmin: { listen: '"+admin+"' }\n"+
 					"routes: [ { key: path, pool: default } ]\npools: { default: { "+settings+", nodes: [ "+nodeList(nodes[:count]...)+" ] } }\n")
@@ -70,7 +72,8 @@ func testUpgradeFailsOnAFullDisk(t *testing.T, old string) {
 	current := roostBinary(t)
 	for _, c := range []struct{ from, to, want string }{{old, current, "free some space first"}, {current, old, "would lose the state"}} {
 		state, setFull := smallDisk(t)
-		bin, admin := filepath.Join(shortDir(t), "roost"), porttest.Free(t)
+		bin := filepath.Join(shortDir(t), "roost")
+		admin := porttest.Free(t)
 		install(t, c.from, bin)
 		b := launchBinary(t, bin, 1, state, admin, "--admin", admin, "--listen", "127.0.0.1:0", "--keeps", "sessions", "--key", "path", "--nodes", nodeList(echoes(t, 2)...))
 		b.must(t, "nodes", "weight", "n1", "2")

@@ -27,7 +27,9 @@ func TestAnnotationTableGivesTheIntendedKeys(t *testing.T) {
 	listeners, _, _ = strings.Cut(listeners, "routes:")
 	row := regexp.MustCompile("(?m)^\\| `([^`]+)`[^|]*\\| (?:`([^`]+)`)?[^|]*\\| (?:`([^`]+)`)?[^|]*\\|$")
 	for _, cells := range row.FindAllStringSubmatch(section, -1) {
-		annotation, route, pool := cells[1], cells[2], cells[3]
+		annotation := cells[1]
+		route := cells[2]
+		pool := cells[3]
 		if route == "" && pool == "" {
 			continue
 		}

@@ -139,7 +139,8 @@ func TestUpgradeChainsWorkWithTheReleasedVersion(t *testing.T) {
 
 // testReleaseAmongUpgrades expects counted[i] connections after upgrade i.
 func testReleaseAmongUpgrades(t *testing.T, old string, counted []int) {
-	bin, admin := filepath.Join(shortDir(t), "roost"), porttest.Free(t)
+	bin := filepath.Join(shortDir(t), "roost")
+	admin := porttest.Free(t)
 	install(t, old, bin)
 	b := launchBinary(t, bin, 1, shortDir(t), admin, "--admin", admin, "--listen", "127.0.0.1:0", "--nodes", nodeList(lounges(t, 1)...))
 	c := &crowd{url: b.url, stop: make(chan struct{}), load: startLoad(t, 100, func(ctx context.Context, k *call) {

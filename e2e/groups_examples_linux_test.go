@@ -25,7 +25,8 @@ func TestAStickTableSplitsARoom(t *testing.T) {
 	}
 	b := launchCommand(t, with("LISTEN=127.0.0.1:0", roostBinary(t), "serve", "-c", "../examples/haproxy/roost.yaml"), shortDir(t), "")
 	b.serving(t, 1)
-	haproxy, stats := porttest.Free(t), filepath.Join(shortDir(t), "stats")
+	haproxy := porttest.Free(t)
+	stats := filepath.Join(shortDir(t), "stats")
 	start(t, with("LISTEN="+haproxy, "STATS="+stats, "EXPIRE=2s", program(t, "haproxy"), "-db", "-f", "../examples/haproxy/haproxy.cfg")).listens(t, haproxy)
 
 	enter := func(addr string) (node string) {
@@ -88,7 +89,8 @@ func killServerWithBalancer(t testing.TB, who string) {
 		s.startServer(t, m.name)
 	}
 	for _, m := range s.members {
-		h, file := s.hosts[m.name], filepath.Join(m.state, "roost.yaml")
+		h := s.hosts[m.name]
+		file := filepath.Join(m.state, "roost.yaml")
 		replaceFile(t, file, strings.NewReplacer("10.0.0.", "10.77.0.", "rate: 500/s", "rate: 500/s, grace: 0s").Replace(read("../examples/beside/roost.yaml")))
 		replaceFile(t, filepath.Join(m.state, "gossip.key"), read(m.key))
 		m.balancer = launchCommand(t, h.command("env", "NAME="+m.name, "ADDRESS="+h.ip, roostBinary(t), "serve", "-c", file), m.state, m.admin)
@@ -105,7 +107,8 @@ func killServerWithBalancer(t testing.TB, who string) {
 	if who == "another" {
 		victim = but(s.members, victim)[0]
 	}
-	dead, began := slices.Index(s.members, victim), time.Now()
+	dead := slices.Index(s.members, victim)
+	began := time.Now()
 	victim.kill()
 	s.killServer(victim.name)
 	s.members = but(s.members, victim)

@@ -46,11 +46,17 @@ func (l *ledger) recordServerLine(node, line string) {
 	at := time.Now()
 	if f := strings.Fields(line); len(f) == 4 && (f[0] == "came" || f[0] == "left") {
 		nanos, _ := strconv.ParseInt(f[3], 10, 64)
-		what, name, peer, at = f[0], f[1], f[2], time.Unix(0, nanos)
+		what = f[0]
+		name = f[1]
+		peer = f[2]
+		at = time.Unix(0, nanos)
 	} else if m := mosquittoCame.FindStringSubmatch(line); m != nil {
-		what, name, peer = "came", m[2], m[1]
+		what = "came"
+		name = m[2]
+		peer = m[1]
 	} else if m := mosquittoLeft.FindStringSubmatch(line); m != nil {
-		what, name = "left", m[1]
+		what = "left"
+		name = m[1]
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -161,7 +161,8 @@ func relieveFullNode(t testing.TB) {
 	get(t, s.web, "http://"+s.hosts["n3"].ip+":8081/fill/0.4")
 	full := "http://" + s.hosts["n1"].ip + ":8081"
 	get(t, s.web, full+"/fill/0.98")
-	began, next := time.Now(), 10_000
+	began := time.Now()
+	next := 10_000
 	var report struct{ Memory float64 }
 	s.await(t, func(roll) string {
 		s.startDevices(t, groupNames(next, next+1), 3, goClients)
@@ -188,7 +189,8 @@ func TestRealClientsFollowRedirects(t *testing.T) {
 	runConcurrently(t, []string{"move", "start"}, func(t testing.TB, when string) {
 		setup := groupsSetup{nodes: 3, mosquitto: true, auto: "redirect_to_node: auto", text: "redirect_to_node: " + text}
 		if when == "start" {
-			setup.auto, setup.text = "redirect_to_node: { when: start }", "redirect_to_node: { when: start, text: "+text+" }"
+			setup.auto = "redirect_to_node: { when: start }"
+			setup.text = "redirect_to_node: { when: start, text: " + text + " }"
 		}
 		s := startGroups(t, setup)
 		s.role = "followers"

@@ -105,7 +105,8 @@ type groupsSetup struct {
 // startGroups starts the balancers lb1 to lb3 in front of the nodes n1, n2 and so on.
 func startGroups(t testing.TB, setup groupsSetup) *deviceSite {
 	t.Helper()
-	balancers, nodes := []string{"lb1", "lb2", "lb3"}, []string{}
+	balancers := []string{"lb1", "lb2", "lb3"}
+	nodes := []string{}
 	for i := range setup.nodes + setup.spares {
 		nodes = append(nodes, fmt.Sprintf("n%d", i+1))
 	}
@@ -204,7 +205,8 @@ func groupNames(from, to int) (groups []string) {
 // evenGroups returns group names such that every node of the pool is home to the given number of them.
 func (s *deviceSite) evenGroups(t testing.TB, each int) (groups []string) {
 	t.Helper()
-	wanted, counts := each*len(s.members[0].status(t).Pools[0].Nodes), map[string]int{}
+	wanted := each * len(s.members[0].status(t).Pools[0].Nodes)
+	counts := map[string]int{}
 	for _, group := range groupNames(0, 20*wanted) {
 		var at api.Key
 		if err := json.Unmarshal([]byte(s.members[0].keyAt(t, group)), &at); err != nil || len(at.Homes) == 0 {
@@ -225,7 +227,8 @@ func (s *deviceSite) evenGroups(t testing.TB, each int) (groups []string) {
 // startDevices adds size clients to each group, spread over the given kinds and all balancers.
 func (s *deviceSite) startDevices(t testing.TB, groups []string, size int, kinds string) {
 	t.Helper()
-	all, serial := strings.Fields(kinds), len(s.roll())
+	all := strings.Fields(kinds)
+	serial := len(s.roll())
 	tick := time.NewTicker(time.Duration(size) * time.Second / (2 * moveRate))
 	defer tick.Stop()
 	for g, group := range groups {
@@ -319,7 +322,8 @@ func (s *deviceSite) moving(t testing.TB) string {
 // settle waits until no move is pending, each group is on one node, and each device receives a message from its server.
 func (s *deviceSite) settle(t testing.TB) roll {
 	t.Helper()
-	word, called := rand.Text(), time.Time{}
+	word := rand.Text()
+	called := time.Time{}
 	return s.await(t, func(r roll) string {
 		problem := r.scattered()
 		for _, d := range r {
@@ -392,7 +396,8 @@ func (s *deviceSite) join(t testing.TB, node string) {
 // drain drains a node and checks that no device is left on it. It reads the kernel's socket table, because the server's log may lag.
 func (s *deviceSite) drain(t testing.TB, node string) {
 	t.Helper()
-	began, had := time.Now(), s.roll().loads()[node]
+	began := time.Now()
+	had := s.roll().loads()[node]
 	if had == 0 {
 		t.Fatalf("%s has no connections before the drain, want some", node)
 	}

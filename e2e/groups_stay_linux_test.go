@@ -185,7 +185,8 @@ func TestFullNodeKeepsItsConnectionsAndGetsNoNewGroups(t *testing.T) {
 	t.Parallel()
 	a, b := startLineNode(t, "a"), startLineNode(t, "b")
 	lb := serveConfig(t, 1, fmt.Sprintf(linesConfig, "a="+a.addr+", b="+b.addr, "owner: available, moves: { grace: 0s }"))
-	clients, nodes := map[string]lineClient{}, map[string]string{}
+	clients := map[string]lineClient{}
+	nodes := map[string]string{}
 	for _, key := range groupNames(0, 20) {
 		clients[key] = dialLines(t, lb.addr)
 		nodes[key] = clients[key].node(key)
@@ -215,8 +216,11 @@ func TestFullNodeKeepsItsConnectionsAndGetsNoNewGroups(t *testing.T) {
 
 func TestIdleGroupsStayThroughARestartAndAJoin(t *testing.T) {
 	t.Parallel()
-	a, b, c := startLineNode(t, "a"), startLineNode(t, "b"), startLineNode(t, "c")
-	state, admin := shortDir(t), porttest.Free(t)
+	a := startLineNode(t, "a")
+	b := startLineNode(t, "b")
+	c := startLineNode(t, "c")
+	state := shortDir(t)
+	admin := porttest.Free(t)
 	file := fileWith(t, strings.ReplaceAll(fmt.Sprintf(linesConfig, "a="+a.addr+", b="+b.addr, "owner: available"), "ADMIN", admin))
 	lb := launchIn(t, 1, state, admin, "-c", file)
 	keys := groupNames(0, 100)

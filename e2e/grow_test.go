@@ -62,7 +62,8 @@ func TestDocumentedClusterGrowthAndStoreMigration(t *testing.T) {
 	const rate = 200
 	db := dbtest.Start(t, dbtest.PostgreSQL)
 	ms := newMembers(t, "sqlite", nodeList(echoes(t, 5)...))
-	first, address := ms[0], ms[0].gossip
+	first := ms[0]
+	address := ms[0].gossip
 	first.gossip = "" // starts without gossip
 	boot(t, first)
 	first.must(t, "nodes", "weight", "n1", "2")

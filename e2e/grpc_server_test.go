@@ -11,7 +11,8 @@ import (
 // startGRPCServer starts gRPC's interoperability server.
 func startGRPCServer(t testing.TB, name string, args ...string) *process {
 	t.Helper()
-	server, addr := tool(t, "server"), porttest.Free(t)
+	server := tool(t, "server")
+	addr := porttest.Free(t)
 	_, port, _ := net.SplitHostPort(addr)
 	p := &process{child: start(t, exec.Command(server, append(args, "-port", port)...)), name: name, addr: addr}
 	p.listens(t, addr)

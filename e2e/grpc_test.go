@@ -17,7 +17,8 @@ func TestGRPCInteroperability(t *testing.T) {
 	})
 	t.Run("TLS on both sides", func(t *testing.T) {
 		issuer := newCA(t)
-		front, back := issuer.issue(t, 7, "127.0.0.1"), issuer.issue(t, 8, "app.internal")
+		front := issuer.issue(t, 7, "127.0.0.1")
+		back := issuer.issue(t, 8, "app.internal")
 		node := startGRPCServer(t, "n1", "-use_tls", "-tls_cert_file", back.cert, "-tls_key_file", back.key)
 		b := serveConfig(t, 1, fmt.Sprintf(`
 listeners: { web: { address: "127.0.0.1:0", tls: { certificates: [ { cert: %q, key: %q } ] } } }

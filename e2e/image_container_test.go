@@ -57,7 +57,8 @@ func (im madeImage) start(t *testing.T, name string, args ...string) *container 
 	if err != nil {
 		t.Fatal(err)
 	}
-	process, linux := spec["process"].(map[string]any), spec["linux"].(map[string]any)
+	process := spec["process"].(map[string]any)
+	linux := spec["linux"].(map[string]any)
 	process["terminal"] = false
 	for _, a := range args {
 		process["args"] = append(process["args"].([]any), a)

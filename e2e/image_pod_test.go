@@ -67,7 +67,8 @@ func testImageTrustStore(t *testing.T, im madeImage) {
 
 func testTheImageAsAPod(t *testing.T, im madeImage) {
 	manifests := readManifests(t)
-	config, args := manifests["ConfigMap"][0].Data["roost.yaml"], manifests["StatefulSet"][0].Spec.Template.Spec.Containers[0].Args
+	config := manifests["ConfigMap"][0].Data["roost.yaml"]
+	args := manifests["StatefulSet"][0].Spec.Template.Spec.Containers[0].Args
 	im.readOnly = true
 	im.mounts = map[string]string{"/etc/roost/roost.yaml": config, "/etc/roost-secret/gossip.key": mustRun(t, "", roostBinary(t), "keygen")}
 	check := im.start(t, "roost", "check", "/etc/roost/roost.yaml")
@@ -76,7 +77,9 @@ func testTheImageAsAPod(t *testing.T, im madeImage) {
 	}
 
 	// The container shares this machine's network, so it gets ports of its own.
-	web, metrics, gossip := porttest.Free(t), porttest.Free(t), porttest.Free(t)
+	web := porttest.Free(t)
+	metrics := porttest.Free(t)
+	gossip := porttest.Free(t)
 	im.mounts["/etc/roost/roost.yaml"] = strings.NewReplacer(":8080", web, `":9070"`, metrics+"\n  listen: "+porttest.Free(t), "join: [ roost-gossip ]", "listen: "+gossip).Replace(config)
 	c := im.start(t, "roost", args...)
 	c.listens(t, metrics)

@@ -26,7 +26,8 @@ func TestImageRunsWithDocumentedCommands(t *testing.T) {
 
 	t.Run("roost", func(t *testing.T) {
 		node := newNode(t, echo("n1"))
-		addr, admin := porttest.Free(t), porttest.Free(t)
+		addr := porttest.Free(t)
+		admin := porttest.Free(t)
 		c := im.start(t, "roost", "serve", "--listen", addr, "--nodes", "n1="+node+",n2=127.0.0.1:1", "--admin", admin)
 		c.listens(t, addr)
 		if resp, text := get(t, newClient(t, false), "http://"+addr+"/r/app/hello"); resp.Header.Get("Node") != "n1" || text != "/r/app/hello" {

@@ -30,7 +30,7 @@ func (p *keepsPool) check(t *testing.T, want keepsOutcome) {
 	found := want.some == nil
 	for _, v := range p.visitors {
 		path := v.path()
-		if len(path) == 0 || want.all != nil && !want.all(v, path) {
+		if len(path) == 0 || (want.all != nil && !want.all(v, path)) {
 			errs.Errorf("%s was on %s and went to %v; want: %s", v.key, v.node, path, want.text)
 			continue
 		}

@@ -70,7 +70,7 @@ func newKeepsSite(t *testing.T, balancers int, settings map[string]string) *keep
 	s.awaitCluster()
 	s.startConversations()
 	s.forPools(func(p *keepsPool) {
-		for i := len(p.visitors); i < keepsKeys || i < 10*keepsKeys && min(p.countOn("n1"), p.countOn("n2"), p.countOn("n3")) < 2; i++ {
+		for i := len(p.visitors); i < keepsKeys || (i < 10*keepsKeys && min(p.countOn("n1"), p.countOn("n2"), p.countOn("n3")) < 2); i++ {
 			v := p.newVisitor(fmt.Sprint("key-", i))
 			v.visit(s.balancers[i%len(s.balancers)], "login")
 			v.settle()
@@ -161,7 +161,7 @@ func (s *keepsSite) finish() {
 			}
 		}
 		wanted := s.nodes[addedNode] != nil
-		for i := 0; i < keepsKeys/2 || wanted && i < 10*keepsKeys; i++ {
+		for i := 0; i < keepsKeys/2 || (wanted && i < 10*keepsKeys); i++ {
 			v := p.newVisitor(fmt.Sprint("new-", i))
 			v.logIn(s.balancers, i)
 			p.newcomers = append(p.newcomers, v)

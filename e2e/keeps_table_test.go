@@ -78,7 +78,7 @@ var (
 		some: func(v *keepsVisitor, path []string) bool { return v.busy && !pathStays(v, path) }}
 
 	onlyBusyKeyLeaves = keepsOutcome{text: "the busy key begins on its node, and all others stay",
-		all: func(v *keepsVisitor, path []string) bool { return v.busy && path[0] == v.node || pathStays(v, path) }}
+		all: func(v *keepsVisitor, path []string) bool { return (v.busy && path[0] == v.node) || pathStays(v, path) }}
 
 	staysUntilFull = keepsOutcome{text: "the busy key begins on its node, and leaves when that is full",
 		some: func(v *keepsVisitor, path []string) bool { return v.busy && path[0] == v.node && len(path) > 1 }}
@@ -91,7 +91,7 @@ var (
 	groupsEvenOut = keepsOutcome{text: "whole groups move from nodes above their share to nodes below it, such as the new one", newKeysOn: addedNode,
 		all: func(v *keepsVisitor, path []string) bool {
 			above := func(node string) bool { return v.pool.countOn(node)*len(v.pool.site.nodes) > len(v.pool.visitors) }
-			return pathStays(v, path) || len(path) == 1 && above(v.node) && !above(path[0])
+			return pathStays(v, path) || (len(path) == 1 && above(v.node) && !above(path[0]))
 		},
 		some: newNodeTakesShare.some}
 

@@ -20,7 +20,8 @@ func TestBasicsOnThisKernel(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	authority, own := newCA(t), porttest.Free(t)
+	authority := newCA(t)
+	own := porttest.Free(t)
 	p := authority.issue(t, 2, "127.0.0.1")
 	b := serveConfig(t, 3, fmt.Sprintf(`
 admin: { listen: ADMIN }

@@ -13,7 +13,8 @@ import (
 func checkOneNodeEach(t *testing.T, nodes int, visit func(name string) []string) {
 	t.Helper()
 	forms := []string{"Notes-%d", "Größe-%d", "会议%d", "g.Abc$team%d", "Team Meeting %d", "C++%d", "Q&A=%d", "100%%25-%d", "Совет_%d", "it's(%d)!"}
-	used, split := map[string]bool{}, few{t: t}
+	used := map[string]bool{}
+	split := few{t: t}
 	defer split.close()
 	for i := range 100 {
 		name := fmt.Sprintf(forms[i%len(forms)], i)

@@ -12,7 +12,8 @@ func TestKubernetesManifestsAreConsistent(t *testing.T) {
 	t.Parallel()
 	all := readManifests(t)
 	set := all["StatefulSet"][0].Spec
-	pod, roost := set.Template.Spec, set.Template.Spec.Containers[0]
+	pod := set.Template.Spec
+	roost := set.Template.Spec.Containers[0]
 	if live, ready := roost.Liveness.Get.Path, roost.Readiness.Get.Path; live != "/healthz" || ready != "/readyz" {
 		t.Errorf("the liveness and readiness probes use %s and %s, want /healthz and /readyz", live, ready)
 	}
@@ -35,7 +36,7 @@ func TestKubernetesManifestsAreConsistent(t *testing.T) {
 		for _, p := range s.Spec.Ports {
 			ports = append(ports, p.Target)
 		}
-		headless = headless || s.Metadata.Name == set.ServiceName && s.Spec.ClusterIP == "None" && s.Spec.NotReady
+		headless = headless || (s.Metadata.Name == set.ServiceName && s.Spec.ClusterIP == "None" && s.Spec.NotReady)
 	}
 	if !headless || !strings.Contains(all["ConfigMap"][0].Data["roost.yaml"], "join: [ "+set.ServiceName+" ]") {
 		t.Errorf("gossip must join through %s, and that must be a headless Service that publishes pods before they are ready", set.ServiceName)

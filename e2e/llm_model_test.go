@@ -74,7 +74,8 @@ func newTinyVocabulary() (v tinyVocabulary) {
 const tinyWidth = 32
 
 func tinyMetadata(v tinyVocabulary) *ggufSection {
-	s, tokens := &ggufSection{}, uint64(len(v.texts))
+	s := &ggufSection{}
+	tokens := uint64(len(v.texts))
 	s.add("general.architecture", ggufString, "llama")
 	s.add("general.file_type", ggufUint32, uint32(0))
 	s.add("llama.context_length", ggufUint32, uint32(32768))
@@ -98,7 +99,8 @@ func tinyMetadata(v tinyVocabulary) *ggufSection {
 // model generates only the letters of its name and never stops, so a response identifies its model, and
 // max_tokens sets its length.
 func writeTinyModel(t testing.TB, name string) string {
-	vocabulary, random := newTinyVocabulary(), rand.New(rand.NewPCG(1, 2))
+	vocabulary := newTinyVocabulary()
+	random := rand.New(rand.NewPCG(1, 2))
 	var index, data ggufSection
 	tensor := func(name string, rows int, weight func(row, column int) float32) {
 		const float32Tensor = uint32(0)

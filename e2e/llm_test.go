@@ -125,7 +125,8 @@ func conversationShapes(c, n int) map[string]string {
 	withKey := func(input []string) string {
 		return fmt.Sprintf(`{"model": "big", "input": [%s], "prompt_cache_key": "k%d"}`, strings.Join(input, ", "), c)
 	}
-	system, question := message("system", strings.Repeat("Be kind. ", 600)), fmt.Sprint("question ", c)
+	system := message("system", strings.Repeat("Be kind. ", 600))
+	question := fmt.Sprint("question ", c)
 	return map[string]string{
 		"system, then text":             chat(system, message("user", question)),
 		"prompt_cache_key after 2 KB":   withKey(turns(n, 200)),
@@ -140,7 +141,8 @@ func conversationShapes(c, n int) map[string]string {
 func TestConversationsOfEveryShapeStayOnOneNode(t *testing.T) {
 	t.Parallel()
 	s := serveModels(t)
-	clients, url := []*http.Client{newClient(t, false), newClient(t, true)}, s.url("/v1/chat/completions")
+	clients := []*http.Client{newClient(t, false), newClient(t, true)}
+	url := s.url("/v1/chat/completions")
 	ask := func(client *http.Client, body string) (reply modelReply) {
 		resp, text, err := do(client, "POST", url, []byte(body))
 		if err != nil || json.Unmarshal([]byte(text), &reply) != nil {
@@ -178,7 +180,8 @@ func TestConversationsOfEveryShapeStayOnOneNode(t *testing.T) {
 
 func TestOfficialModelClientsReachTheirCache(t *testing.T) {
 	t.Parallel()
-	node, dir := program(t, "node", "nodejs"), npmInstall(t, "llm", t.TempDir())
+	node := program(t, "node", "nodejs")
+	dir := npmInstall(t, "llm", t.TempDir())
 	out, errs, code := command(t, 2*time.Minute, dir, node, "clients.mjs", serveModels(t).url(""))
 	var replies map[string][][]modelReply
 	if err := json.Unmarshal([]byte(out), &replies); code != 0 || err != nil || len(replies) != len(modelEvents) {

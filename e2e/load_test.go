@@ -171,11 +171,13 @@ func exchange(ctx context.Context, client *http.Client, url string, body []byte,
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { c.connections++ }})
-	method, content := http.MethodGet, io.Reader(nil)
+	method := http.MethodGet
+	content := io.Reader(nil)
 	c.post = body != nil
 	if c.post {
 		// Hide the reader's type, so that the transport cannot replay the body.
-		method, content = http.MethodPost, struct{ io.Reader }{bytes.NewReader(body)}
+		method = http.MethodPost
+		content = struct{ io.Reader }{bytes.NewReader(body)}
 	}
 	req, err := http.NewRequestWithContext(ctx, method, url, content)
 	if err != nil {

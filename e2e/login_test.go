@@ -47,7 +47,8 @@ func (p *tab) awaitEvent(method, text string) {
 }
 
 func TestWebPageRequiresLogin(t *testing.T) {
-	c, nodes := startChromium(t), echoes(t, 2)
+	c := startChromium(t)
+	nodes := echoes(t, 2)
 	b := serveConfig(t, 1, fmt.Sprintf(`
 listeners: { web: { address: "127.0.0.1:0" } }
 routes: [ { key: "header:X-Key", pool: default } ]
@@ -121,7 +122,10 @@ admin: { listen: "ADMIN" }
 	t.Run("another port, an upgrade, a new admin token", func(t *testing.T) {
 		// As with ssh -L, Host and Origin name a port on which the balancer does not listen.
 		tunnel := newNode(t, &httputil.ReverseProxy{Transport: &http.Transport{DisableKeepAlives: true},
-			Rewrite: func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", b.admin }})
+			Rewrite: func(r *httputil.ProxyRequest) {
+				r.Out.URL.Scheme = "http"
+				r.Out.URL.Host = b.admin
+			}})
 		p := c.newTab(t).open(strings.Replace(b.loginLink(t).URL, b.admin, tunnel, 1))
 		p.await(showsView)
 		p.wantStatus(http.StatusForbidden, "POST", "/upgrade")
@@ -167,7 +171,8 @@ func (b *balancer) sendKeyUntil(t *testing.T, field, value string, shown func() 
 }
 
 func TestReloadEnablesTheWebPageAndShowKeys(t *testing.T) {
-	file, node := filepath.Join(t.TempDir(), "roost.yaml"), echoes(t, 1)[0]
+	file := filepath.Join(t.TempDir(), "roost.yaml")
+	node := echoes(t, 1)[0]
 	configure := func(admin string) {
 		text := fmt.Sprintf("listeners: { web: { address: '127.0.0.1:0' } }\nroutes: [ { key: 'cookie:id', pool: p } ]\npools: { p: { nodes: [ '%s' ] } }\nadmin: { %s }\n", node, admin)
 		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {

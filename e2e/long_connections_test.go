@@ -158,7 +158,8 @@ func TestDevicesFollowAChangedLookUpFile(t *testing.T) {
 	b := serveOwners(t, "protocol: tcp", fmt.Sprintf(`{ from: 'bytes_until:\n', look_up: %q }`, file), greetingNode(t, "n1"), greetingNode(t, "n2"))
 	b.must(t, "keys", "pin", "acme", "n1")
 	b.must(t, "keys", "pin", "globex", "n2")
-	stays, moves := dialGreeted(t, b, "m1"), dialGreeted(t, b, "m2")
+	stays := dialGreeted(t, b, "m1")
+	moves := dialGreeted(t, b, "m2")
 	if stays.node != "n1" || moves.node != "n2" {
 		t.Fatalf("the devices are on %s and %s, want n1 and n2", stays.node, moves.node)
 	}

@@ -11,7 +11,8 @@ import (
 // longLink connects two hosts by a second link with a round trip time, and returns their addresses on it. Not every
 // kernel has netem, so the packets pass through this process.
 func (s *site) longLink(a, b *host, roundTrip time.Duration) (ipA, ipB string) {
-	ipA, ipB = "10.78.0.1", "10.78.0.2"
+	ipA = "10.78.0.1"
+	ipB = "10.78.0.2"
 	var running sync.WaitGroup
 	s.t.Cleanup(running.Wait)
 	ends := [2]*os.File{s.openTunnel(a, ipA), s.openTunnel(b, ipB)}

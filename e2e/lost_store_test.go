@@ -18,7 +18,8 @@ func TestRotatedKeyAndEditsSurviveAnEmptiedEtcd(t *testing.T) {
 	agree(t, ms)
 	ms[0].must(t, "nodes", "weight", "n1", "2")
 	rows := strings.Split(ms[0].must(t, "keyring", "add", gossipKey(t)), "\n")
-	oldKey, newKey := strings.Fields(rows[1])[0], strings.Fields(rows[2])[0]
+	oldKey := strings.Fields(rows[1])[0]
+	newKey := strings.Fields(rows[2])[0]
 	ms[0].must(t, "keyring", "use", newKey)
 	ms[0].must(t, "keyring", "remove", oldKey)
 	agree(t, ms)

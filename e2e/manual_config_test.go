@@ -33,7 +33,8 @@ func TestEveryConfigurationInTheManualIsValid(t *testing.T) {
 	for _, page := range manualPages(t) {
 		text := readText(t, page)
 		for _, at := range fence.FindAllStringSubmatchIndex(text, -1) {
-			kind, block := text[at[2]:at[3]], text[at[4]:at[5]]
+			kind := text[at[2]:at[3]]
+			block := text[at[4]:at[5]]
 			place := fmt.Sprintf("%s:%d", page, 1+strings.Count(text[:at[0]], "\n"))
 			args := []string{"check"}
 			hasPools := strings.Contains(block, "pools:")
@@ -50,7 +51,7 @@ func TestEveryConfigurationInTheManualIsValid(t *testing.T) {
 			block = strings.ReplaceAll(block, " /etc/", " "+string(dir)+"/etc/")
 			file := dir.write(t, "roost.yaml", []byte(block))
 			out, errs, code := command(t, patience, string(dir), roostBinary(t), append(args, file)...)
-			if code != 0 || strings.Contains(out+errs, "warning") || hasPools && strings.Contains(errs, "note:") {
+			if code != 0 || strings.Contains(out+errs, "warning") || (hasPools && strings.Contains(errs, "note:")) {
 				t.Errorf("%s: roost check exited with %d, want 0 and no warning or note:\n%s%s\nchecked file:\n%s", place, code, out, errs, block)
 			}
 			checked++

@@ -279,7 +279,7 @@ func visitPath(c net.Conn, br *bufio.Reader, path string) int {
 	}
 	defer res.Body.Close()
 	body, err := io.ReadAll(res.Body)
-	if err != nil || res.StatusCode == http.StatusServiceUnavailable && !strings.Contains(string(body), "too_many_connections") {
+	if err != nil || (res.StatusCode == http.StatusServiceUnavailable && !strings.Contains(string(body), "too_many_connections")) {
 		return 0
 	}
 	return res.StatusCode

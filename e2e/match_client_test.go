@@ -107,7 +107,9 @@ func TestTCPListenersMatchClients(t *testing.T) {
 	greeter := func(name string) string {
 		return newNode(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, name) }))
 	}
-	direct, proxied, socket := porttest.Free(t), porttest.Free(t), filepath.Join(shortDir(t), "raw.sock")
+	direct := porttest.Free(t)
+	proxied := porttest.Free(t)
+	socket := filepath.Join(shortDir(t), "raw.sock")
 	serveConfig(t, 3, fmt.Sprintf(`
 admin: { listen: "ADMIN" }
 listeners:

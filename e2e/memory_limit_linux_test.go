@@ -56,12 +56,14 @@ pools: { app: { nodes: [ %q ], health: { probe: none }, limits: { connect_timeou
 	}{{"/file", 200, 200}, {"/file", 2000, 100}, {"/stream", 2000, 100}, {"/upload", 2000, 100}, {"/file", 200, 200}} {
 		crowd := slowCrowd{piece: 20 << 10, laterPause: 500 * time.Millisecond}
 		if load.clients > 200 { // at the full rate, an emulated CPU would be slower than its clients
-			crowd.piece, crowd.dialer.Control = 6<<10, receive32KiB
+			crowd.piece = 6 << 10
+			crowd.dialer.Control = receive32KiB
 			crowd.laterPause = 5 * time.Second
 		}
 		stop := crowd.start(t, b.addr, load.path, load.clients)
 		waittest.Within(t, 10*time.Minute, func() string {
-			served, failed := crowd.served.Load(), crowd.failed.Load()
+			served := crowd.served.Load()
+			failed := crowd.failed.Load()
 			if served+failed < load.clients {
 				return fmt.Sprintf("of %d clients of %s, %d are served and %d have failed", load.clients, load.path, served, failed)
 			}

@@ -33,7 +33,8 @@ func TestEachAlertHasAFiringAndASilentRuleTest(t *testing.T) {
 }
 
 func TestDashboardAndAlertRulesWorkWithALiveBalancer(t *testing.T) {
-	prometheus, dir := program(t, "prometheus"), files(t.TempDir())
+	prometheus := program(t, "prometheus")
+	dir := files(t.TempDir())
 	cert, key := expiringPair(t, dir, "web", 48*time.Hour)
 	node := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/reset" {
@@ -120,7 +121,8 @@ func TestTheMetricsListenerServesNothingElse(t *testing.T) {
 	config := func(admin, metrics string) []byte {
 		return fmt.Appendf(nil, "listeners: { web: { address: \"127.0.0.1:0\" } }\nadmin: { listen: %q, metrics_listen: %q }\npools: { app: { nodes: [] } }", admin, metrics)
 	}
-	dir, admin := files(t.TempDir()), porttest.Free(t)
+	dir := files(t.TempDir())
+	admin := porttest.Free(t)
 	b := launch(t, 1, admin, "-c", dir.write(t, "roost.yaml", config(admin, public)))
 	client := newClient(t, false)
 	check := func() {

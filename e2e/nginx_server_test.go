@@ -46,7 +46,8 @@ func startNginxWith(t testing.TB, server string) *nginx {
 // nginxCommand returns the command for an nginx with one server block, and the path of its access log.
 func nginxCommand(t testing.TB, server string) (cmd *exec.Cmd, log string) {
 	t.Helper()
-	path, dir := program(t, "nginx"), t.TempDir()
+	path := program(t, "nginx")
+	dir := t.TempDir()
 	conf := filepath.Join(dir, "nginx.conf")
 	if err := os.WriteFile(conf, fmt.Appendf(nil, nginxConf, dir, server), 0o600); err != nil {
 		t.Fatal(err)

@@ -21,7 +21,8 @@ func TestTenCallsOfAnIdleFunctionReachOneServer(t *testing.T) {
 	var addrs []string
 	for range 3 {
 		n := startNginx(t)
-		servers, addrs = append(servers, n), append(addrs, n.addr)
+		servers = append(servers, n)
+		addrs = append(addrs, n.addr)
 	}
 	b := serve(t, "--nodes", strings.Join(addrs, ","))
 	client := newClient(t, false)

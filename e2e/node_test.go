@@ -197,7 +197,8 @@ func echoWithLogin(name string) http.Handler {
 
 // greeter runs a TCP node that sends a text and closes the connection.
 func greeter(t testing.TB, text string) string {
-	ln, done := listenOn(t, "127.0.0.1:0"), make(chan struct{})
+	ln := listenOn(t, "127.0.0.1:0")
+	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		for {

@@ -15,7 +15,8 @@ func TestDrainOfADeletedPodExpires(t *testing.T) {
 	r.list(r.nodes)
 	b := followSource(t, r.host, r.source, r.env...)
 	b.awaitListed(t, "at first", r.nodes...)
-	early, late := r.nodes[1]+":80", r.nodes[0]+":80"
+	early := r.nodes[1] + ":80"
+	late := r.nodes[0] + ":80"
 	b.must(t, "nodes", "drain", early)
 	b.must(t, "nodes", "drain", late)
 	r.list(r.nodes[2:])

@@ -48,7 +48,8 @@ func drainNodeUnderLoad(t testing.TB) {
 	})
 	l.begun(t, rate)
 	out, stderr, code := b.roost(t, "nodes", "drain", "n2", "--wait")
-	drained, atDrain := time.Now(), finished.Load()
+	drained := time.Now()
+	atDrain := finished.Load()
 	if code != 0 {
 		t.Fatalf("roost nodes drain n2 --wait: exit code %d, want 0\n%s%s", code, out, stderr)
 	}
@@ -115,7 +116,8 @@ func drainNodeUnderLoad(t testing.TB) {
 // TestOperatorChangesSurviveAKill changes nodes, weights, drains, pins and homes on the command line, and kills the balancer.
 func TestOperatorChangesSurviveAKill(t *testing.T) {
 	nodes := echoes(t, 4)
-	state, admin := shortDir(t), porttest.Free(t)
+	state := shortDir(t)
+	admin := porttest.Free(t)
 	args := []string{"--admin", admin, "--listen", "127.0.0.1:0", "--nodes", nodeList(nodes[:3]...)}
 	b := launchIn(t, 1, state, admin, args...)
 	b.must(t, "nodes", "add", "n4="+nodes[3]+"*2")
@@ -245,7 +247,9 @@ func TestAStoreThatFailsNeverStopsTraffic(t *testing.T) {
 		if os.Geteuid() != 0 {
 			missing(t, "making a small file system needs root")
 		}
-		state, outside, admin := shortDir(t), shortDir(t), porttest.Free(t)
+		state := shortDir(t)
+		outside := shortDir(t)
+		admin := porttest.Free(t)
 		// A private mount namespace puts the state on a file system of 128 KiB.
 		cmd := exec.Command(program(t, "unshare"), "-m", "sh", "-c", `mount -t tmpfs -o size=128k roost-test "$STATE_DIRECTORY" && exec "$0" "$@"`,
 			roostBinary(t), "serve", "--admin", admin, "--admin-socket", filepath.Join(outside, "roost.sock"), "--listen", "127.0.0.1:0", "--nodes", nodeList(echoes(t, 3)...))

@@ -14,7 +14,8 @@ import (
 // TestPackageUnderSystemd gives each scenario a new machine.
 func TestPackageUnderSystemd(t *testing.T) {
 	t.Parallel()
-	debian, deb := newDebian(t), buildDeb(t)
+	debian := newDebian(t)
+	deb := buildDeb(t)
 	for name, scenario := range map[string]func(*packageSite, *testing.T){
 		"life":              (*packageSite).installAndRemove,
 		"failed upgrade":    (*packageSite).failUpgrades,

@@ -27,7 +27,8 @@ func BenchmarkHealedSplit(b *testing.B) {
 // splitAndHeal starts one cluster, and calls run for each shape of split.
 func splitAndHeal(t testing.TB, run func(name string, split func(testing.TB))) {
 	rate := clusterRate(t)
-	balancers, nodes := []string{"lb1", "lb2", "lb3"}, []string{"n1", "n2", "n3", "n4", "n5", "n6", "n7", "n8", "n9", "n10"}
+	balancers := []string{"lb1", "lb2", "lb3"}
+	nodes := []string{"n1", "n2", "n3", "n4", "n5", "n6", "n7", "n8", "n9", "n10"}
 	s := newSite(t, append(append([]string{"client"}, balancers...), nodes...)...)
 	ms := membersOn(t, s, balancers, nodes)
 	boot(t, ms...)
@@ -87,7 +88,9 @@ func splitAndHeal(t testing.TB, run func(name string, split func(testing.TB))) {
 
 			errs := few{t: t}
 			defer errs.close()
-			lost, slow, longest := 0, 0, time.Duration(0)
+			lost := 0
+			slow := 0
+			longest := time.Duration(0)
 			calls := l.finish(t)
 			for _, c := range calls {
 				took := c.end.Sub(c.begin)
@@ -126,7 +129,8 @@ func openIdleConnections(t testing.TB, client *http.Client, to string, n int) {
 func TestBalancerCutOffFromAllNodesLosesNoRequest(t *testing.T) {
 	for _, count := range []int{1, 10} {
 		t.Run(fmt.Sprintf("%d nodes", count), func(t *testing.T) {
-			balancers, nodes := []string{"lb1", "lb2", "lb3"}, []string{}
+			balancers := []string{"lb1", "lb2", "lb3"}
+			nodes := []string{}
 			for i := range count {
 				nodes = append(nodes, fmt.Sprintf("n%d", i+1))
 			}
@@ -137,7 +141,8 @@ func TestBalancerCutOffFromAllNodesLosesNoRequest(t *testing.T) {
 			client := newClient(t, false)
 			client.Transport.(*http.Transport).DialContext = s.hosts["client"].dial
 			ask := func(i int) (c call) {
-				c.key, c.begin = i, time.Now()
+				c.key = i
+				c.begin = time.Now()
 				exchange(t.Context(), client, "http://"+ms[0].web+keyOf(i), nil, &c)
 				c.end = time.Now()
 				return c
@@ -171,7 +176,8 @@ func TestHealedPartitionMovesNoKeys(t *testing.T) {
 func BenchmarkRejoinAfterChanges(b *testing.B) { benchmark(b, rejoinAfterChanges) }
 
 func rejoinAfterChanges(t testing.TB) {
-	balancers, nodes := []string{"lb1", "lb2", "lb3"}, []string{"n1", "n2", "n3", "n4"}
+	balancers := []string{"lb1", "lb2", "lb3"}
+	nodes := []string{"n1", "n2", "n3", "n4"}
 	s := newSite(t, append(slices.Clone(balancers), nodes...)...)
 	ms := membersOn(t, s, balancers, nodes)
 	boot(t, ms...)
@@ -181,7 +187,7 @@ func rejoinAfterChanges(t testing.TB) {
 	for i, m := range ms {
 		waittest.Until(t, func() string {
 			s := m.status(t)
-			if silent, _, _ := s.Members.Apart(); len(silent) != 1 && i > 0 || len(silent) != 2 && i == 0 {
+			if silent, _, _ := s.Members.Apart(); (len(silent) != 1 && i > 0) || (len(silent) != 2 && i == 0) {
 				return fmt.Sprintf("%s reports %v as unreachable, want the balancers on the other side of the partition", m.name, silent)
 			}
 			return ""

@@ -45,7 +45,8 @@ postgresql:
 `
 
 func startPatroni(t *testing.T) *patroniCluster {
-	patroni, etcd := program(t, "patroni"), program(t, "etcd")
+	patroni := program(t, "patroni")
+	etcd := program(t, "etcd")
 	postgres, _ := filepath.Glob("/usr/lib/postgresql/*/bin")
 	if postgres == nil {
 		missing(t, "PostgreSQL is not installed")

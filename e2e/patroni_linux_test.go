@@ -19,7 +19,8 @@ import (
 
 func TestPatroniExampleWithPatroni(t *testing.T) {
 	t.Parallel()
-	c, state := startPatroni(t), shortDir(t)
+	c := startPatroni(t)
+	state := shortDir(t)
 	c.query("10.0.1.1:5432", "create table orders (id uuid default gen_random_uuid())")
 	boot := func() *balancer {
 		b := launchCommand(t, c.host.command(roostBinary(t), "serve", "-c", "../examples/apps/patroni.yaml"), state, "")

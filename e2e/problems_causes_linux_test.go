@@ -48,7 +48,8 @@ func breakPools(t *testing.T) *balancer {
 			io.WriteString(w, `[{"Node": {"Node": "m1", "Address": "127.0.0.1"}, "Service": {"ID": "i1"}}]`)
 		}
 	}))
-	admin, nodes := porttest.Free(t), echoes(t, 2)
+	admin := porttest.Free(t)
+	nodes := echoes(t, 2)
 	config := files(t.TempDir()).write(t, "roost.yaml", fmt.Appendf(nil, `
 admin: { listen: %q, show_keys: all }
 listeners: { web: { address: "127.0.0.1:0" } }
@@ -91,7 +92,8 @@ pools:
   # A source address that the machine lacks fails with EADDRNOTAVAIL, as exhausted ports do.
   portless: { nodes: [ %[4]q ], source: 192.0.2.1 }
 `, cert, key, failingNode(t), echoes(t, 1)[0]))
-	client, holder := newClient(t, false), newClient(t, false)
+	client := newClient(t, false)
+	holder := newClient(t, false)
 	url := func(listener, path string) string { return "http://" + b.addrs[listener] + path }
 	get(t, holder, url("small", "/ok")) // its idle connection fills the listener
 	// This one is rare, because each of the other refusals must be a fifth of the listener's requests.
@@ -166,7 +168,8 @@ pools:
 }
 
 func breakFilesAndPrograms(t *testing.T) *balancer {
-	dir, admin := files(t.TempDir()), porttest.Free(t)
+	dir := files(t.TempDir())
+	admin := porttest.Free(t)
 	var certificates []string
 	for name, left := range map[string]time.Duration{"expired": -time.Minute, "expiring": 48 * time.Hour, "valid": 1000 * time.Hour} {
 		cert, key := expiringPair(t, dir, name, left)
@@ -215,7 +218,10 @@ func disturbGroups(t *testing.T) *balancer {
 		}
 	}))
 	full := newNode(t, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, `{"memory": 0.8}`) }))
-	dir, admin, nodes, doomed := files(t.TempDir()), porttest.Free(t), echoes(t, 2), startProcess(t, "w1", "127.0.0.1:0")
+	dir := files(t.TempDir())
+	admin := porttest.Free(t)
+	nodes := echoes(t, 2)
+	doomed := startProcess(t, "w1", "127.0.0.1:0")
 	config := func(splitMoves string) string {
 		return dir.write(t, "roost.yaml", fmt.Appendf(nil, `
 admin: { listen: %q }
@@ -261,7 +267,8 @@ pools:
 }
 
 func misconfigureAgents(t *testing.T) *balancer {
-	dir, node := files(t.TempDir()), echoes(t, 1)[0]
+	dir := files(t.TempDir())
+	node := echoes(t, 1)[0]
 	cert, key := expiringPair(t, dir, "web", 1000*time.Hour)
 	m := newMember(t, "lb1", "", freePorts(t, 3))
 	m.key, m.join = gossipKey(t), []string{"exec:false", "file:" + dir.write(t, "seeds", []byte("not/a/host\n"))}
@@ -521,7 +528,9 @@ pools: { fn: { nodes: [ %s ] } }
 }
 
 func returnDrainedNode(t *testing.T) *balancer {
-	dir, admin, nodes := files(t.TempDir()), porttest.Free(t), echoes(t, 2)
+	dir := files(t.TempDir())
+	admin := porttest.Free(t)
+	nodes := echoes(t, 2)
 	configure := func(nodes ...string) string {
 		return dir.write(t, "roost.yaml", fmt.Appendf(nil, `
 admin: { listen: %q }

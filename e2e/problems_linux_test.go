@@ -286,7 +286,8 @@ func (w wantedProblem) matches(p core.Problem) bool {
 func TestStatusReportsProblemsOfReleasedBalancers(t *testing.T) {
 	t.Parallel()
 	forReleases(t, releasetest.All(), func(t *testing.T, old string) {
-		dir, admin := files(t.TempDir()), porttest.Free(t)
+		dir := files(t.TempDir())
+		admin := porttest.Free(t)
 		cert, key := expiringPair(t, dir, "expiring", 48*time.Hour)
 		b := launchBinary(t, old, 1, shortDir(t), admin, "-c", dir.write(t, "roost.yaml", fmt.Appendf(nil, `
 admin: { listen: %q }

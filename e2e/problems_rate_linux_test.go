@@ -18,7 +18,8 @@ listeners: { web: { address: "127.0.0.1:0" } }
 routes: [ { key: "query:key", rate: [ %s ] } ]
 pools: { app: { nodes: [ %q ] } }
 `, limits, echoes(t, 1)[0]))
-	client, key := newClient(t, false), 0
+	client := newClient(t, false)
+	key := 0
 	for b.status(t).Rates.Uncounted == 0 {
 		for range 200 {
 			key++

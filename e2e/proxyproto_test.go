@@ -57,7 +57,9 @@ listen v2
 // address. It covers both PROXY versions, on TCP and HTTP listeners.
 func TestPROXYProtocolInteroperatesWithHAProxyAndNginx(t *testing.T) {
 	t.Parallel()
-	haproxy, web, dir := program(t, "haproxy"), program(t, "nginx"), t.TempDir()
+	haproxy := program(t, "haproxy")
+	web := program(t, "nginx")
+	dir := t.TempDir()
 	behind := map[string]string{"nginx": porttest.Free(t), "haproxy": porttest.Free(t)}
 	conf := filepath.Join(dir, "nginx.conf")
 	if err := os.WriteFile(conf, fmt.Appendf(nil, nginxBehind, dir, behind["nginx"]), 0o600); err != nil {

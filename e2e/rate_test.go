@@ -44,7 +44,9 @@ func (l *tenantLoad) shareOfLimit() float64 {
 // offer sends a tenant's requests to the members in turn. After a stall of the machine, only a tenant
 // above the limit catches up, because a burst could take the other over it.
 func offer(t testing.TB, ms []*member, org string, perSecond int, d time.Duration) *tenantLoad {
-	l, client, began := &tenantLoad{}, newClient(t, false), time.Now()
+	l := &tenantLoad{}
+	client := newClient(t, false)
+	began := time.Now()
 	var senders sync.WaitGroup
 	inFlight := make(chan struct{}, 16) // so that catching up does not overload a slow machine
 	tick := time.NewTicker(time.Second / time.Duration(perSecond))
@@ -152,7 +154,9 @@ func TestReleasedVersionIgnoresRateReports(t *testing.T) {
 	t.Parallel()
 	forReleases(t, releasetest.All(), func(t *testing.T, old string) {
 		ms := newMembers(t, "sqlite", nodeList(echoes(t, 1)...))
-		ms[0].more, ms[1].more, ms[2].bin = "routes: [ { rate: 5/s } ]", "routes: [ { rate: 5/s } ]", old
+		ms[0].more = "routes: [ { rate: 5/s } ]"
+		ms[1].more = "routes: [ { rate: 5/s } ]"
+		ms[2].bin = old
 		boot(t, ms...)
 		agree(t, ms)
 		offer(t, ms[:2], "noisy", 50, time.Second)
@@ -173,7 +177,8 @@ func TestRateLimitsOfOneBalancer(t *testing.T) {
 	m.more = "routes:" + fmt.Sprintf(rules, 2)
 	m.begin(t)
 	m.serving(t, 2)
-	client, web := newClient(t, false), "http://"+m.addrs["web"]
+	client := newClient(t, false)
+	web := "http://" + m.addrs["web"]
 	expect := func(t *testing.T, want ...int) {
 		t.Helper()
 		for i, status := range want {
@@ -182,7 +187,7 @@ func TestRateLimitsOfOneBalancer(t *testing.T) {
 				t.Fatal(err)
 			}
 			after, _ := strconv.Atoi(resp.Header.Get("Retry-After"))
-			if resp.StatusCode != status || status == 429 && (after < 600 || after > 1800 || !strings.Contains(body, "too_many_requests")) {
+			if resp.StatusCode != status || (status == 429 && (after < 600 || after > 1800 || !strings.Contains(body, "too_many_requests"))) {
 				t.Fatalf("request %d: %s, Retry-After %d, body %q; want status %d (a 429 with too_many_requests and Retry-After 600 to 1800)", i, resp.Status, after, body, status)
 			}
 		}

@@ -13,10 +13,13 @@ import (
 // A recreated container has the volume of the old one, and a new host name.
 func TestSingleBalancerKeepsItsMajorityUnderANewName(t *testing.T) {
 	t.Parallel()
-	state, key, node := shortDir(t), gossipKey(t), newNode(t, echo("a"))
+	state := shortDir(t)
+	key := gossipKey(t)
+	node := newNode(t, echo("a"))
 	// Each process ends by its signal, and the next one starts on its state.
 	for i, signal := range []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL, syscall.SIGTERM} {
-		name, admin := fmt.Sprint("container", i), porttest.Free(t)
+		name := fmt.Sprint("container", i)
+		admin := porttest.Free(t)
 		config := fmt.Sprintf(`
 listeners: { web: { address: "127.0.0.1:0" } }
 pools: { app: { nodes: [ %q ], owner: strict } }

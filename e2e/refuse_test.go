@@ -148,7 +148,8 @@ func raw(t *testing.T, addr, send string) (resp *http.Response, text string) {
 		if err != nil {
 			t.Fatalf("read the response body: %v", err)
 		}
-		resp, text = next, string(body)
+		resp = next
+		text = string(body)
 	}
 }
 

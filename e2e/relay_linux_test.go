@@ -171,7 +171,7 @@ func TestANodeThatIsOutOfReachIsReachedThroughAnotherBalancer(t *testing.T) {
 		}
 		defer resp.Body.Close()
 		got, _ := io.ReadAll(resp.Body)
-		if resp.StatusCode != 200 || body != "" && string(got) != body {
+		if resp.StatusCode != 200 || (body != "" && string(got) != body) {
 			t.Errorf("%s %s after %v: status %d, body %.200q; want 200 and an echo of the request", method, path, time.Since(began), resp.StatusCode, got)
 		}
 		return resp.Header.Get("Node")
@@ -275,7 +275,7 @@ func TestANodeThatIsOutOfReachIsReachedThroughAnotherBalancer(t *testing.T) {
 		}
 		return a
 	}
-	if a := explain(); a.Choice != "n1" || a.Via != "lb2" && a.Via != "lb3" {
+	if a := explain(); a.Choice != "n1" || (a.Via != "lb2" && a.Via != "lb3") {
 		t.Errorf("roost explain: node %s via %q, want n1 via lb2 or lb3", a.Choice, a.Via)
 	}
 	waittest.Until(t, func() string {

@@ -139,7 +139,8 @@ func TestTheModuleCanBeRenamed(t *testing.T) {
 	// Dependencies come from the local module cache, which also works as a proxy. The new module must not be added to that cache.
 	tag(t, source, "v1.2.3")
 	mustRun(t, source, "env", online("make", "release", "ONLY=goproxy")...)
-	cache, home := strings.TrimSpace(must(source, nil, "env", "GOMODCACHE")), t.TempDir()
+	cache := strings.TrimSpace(must(source, nil, "env", "GOMODCACHE"))
+	home := t.TempDir()
 	must(home, []string{"GOPROXY=file://" + source + "/bin/release/goproxy,file://" + cache + "/cache/download", "GOSUMDB=off", "GOBIN=" + home, "GOMODCACHE=" + home + "/cache"},
 		"install", "-modcacherw", "-ldflags=-w", "-gcflags="+name+"/...=-N -l -dwarf=false", name+"/cmd/roost@latest")
 	if got := mustRun(t, home, "./roost", "--version"); got != "roost version v1.2.3\n" {

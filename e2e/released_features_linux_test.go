@@ -317,7 +317,8 @@ func TestReleasedAndCurrentBalancersShareAllFeaturesByGossip(t *testing.T) {
 			t.Run(leads, func(t *testing.T) {
 				t.Parallel()
 				ms := newMembers(t, "sqlite", "")[:2]
-				ms[0].join, ms[1].join = nil, []string{ms[0].gossip}
+				ms[0].join = nil
+				ms[1].join = []string{ms[0].gossip}
 				s := newFeatureSite(t, ms...)
 				for i, m := range ms {
 					m.bootWith(t, bins[i])

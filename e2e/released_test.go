@@ -41,7 +41,8 @@ func TestReleasedStateSurvivesRestartAndRollback(t *testing.T) {
 
 func testStateOfRelease(t *testing.T, old string) {
 	nodes := echoes(t, 4)
-	state, admin := shortDir(t), porttest.Free(t)
+	state := shortDir(t)
+	admin := porttest.Free(t)
 	args := []string{"--admin", admin, "--listen", "127.0.0.1:0", "--nodes", nodeList(nodes[:3]...)}
 	b := launchBinary(t, old, 1, state, admin, args...)
 	b.by(t, old, "nodes", "add", "n4="+nodes[3]+"*2")
@@ -87,7 +88,8 @@ func TestTheReleasedVersionIsUpgradedWhileItServes(t *testing.T) {
 
 func testUpgradeFromRelease(t *testing.T, old string) {
 	nodes := echoes(t, 3)
-	bin, admin := filepath.Join(shortDir(t), "roost"), porttest.Free(t)
+	bin := filepath.Join(shortDir(t), "roost")
+	admin := porttest.Free(t)
 	install(t, old, bin)
 	b := launchBinary(t, bin, 1, shortDir(t), admin, "--admin", admin, "--listen", "127.0.0.1:0", "--nodes", nodeList(nodes...))
 	want := b.persistentState(t)

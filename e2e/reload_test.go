@@ -23,8 +23,10 @@ func TestAHundredReloadsDropNothing(t *testing.T) {
 	const reloads, sockets, rate = 100, 500, 1000
 	nodes := lounges(t, 3)
 	dir := t.TempDir()
-	file, more := filepath.Join(dir, "roost.yaml"), porttest.Free(t)
-	web, admin := porttest.Free(t), porttest.Free(t)
+	file := filepath.Join(dir, "roost.yaml")
+	more := porttest.Free(t)
+	web := porttest.Free(t)
+	admin := porttest.Free(t)
 	// NUMBER is replaced by a value that differs in each reload, so that no two configurations are equal.
 	versions := []string{
 		`listeners: { web: { address: "WEB" } }

@@ -6,7 +6,8 @@ import (
 )
 
 func TestConversationsThatBeginWhileGossipIsCutStayTogether(t *testing.T) {
-	balancers, nodes := []string{"lb1", "lb2", "lb3"}, []string{"n1", "n2", "n3", "n4"}
+	balancers := []string{"lb1", "lb2", "lb3"}
+	nodes := []string{"n1", "n2", "n3", "n4"}
 	s := newSite(t, "client", "lb1", "lb2", "lb3", "n1", "n2", "n3", "n4")
 	c := &conversations{client: &http.Client{Timeout: patience, Transport: &http.Transport{DialContext: s.hosts["client"].dial}}}
 	var addrs []string
@@ -31,7 +32,8 @@ func TestConversationsThatBeginWhileGossipIsCutStayTogether(t *testing.T) {
 	c.checkStayed(t)
 
 	// Only one side sees these conversations before the network heals.
-	c.prefix, c.last = "later", [conversationCount]string{}
+	c.prefix = "later"
+	c.last = [conversationCount]string{}
 	c.round(t, ms[0])
 	s.heal()
 	awaitNewKeys(t, "new", ms...)

@@ -36,7 +36,8 @@ func TestConversationsStayOnTheirNodeAcrossBalancersAndRestarts(t *testing.T) {
 	}
 
 	c.round(t, ms...)
-	away, byNode := 0, map[string]int{}
+	away := 0
+	byNode := map[string]int{}
 	for i, node := range c.last {
 		if byNode[node]++; node != tableHomes[i] {
 			away++

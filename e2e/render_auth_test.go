@@ -12,8 +12,10 @@ import (
 
 func TestRenderedNginxChecksPasswordsLikeRoost(t *testing.T) {
 	t.Parallel()
-	dir, node := t.TempDir(), rulesNode(t)
-	admins, staff := filepath.Join(dir, "admins"), filepath.Join(dir, "staff")
+	dir := t.TempDir()
+	node := rulesNode(t)
+	admins := filepath.Join(dir, "admins")
+	staff := filepath.Join(dir, "staff")
 	mustRun(t, dir, program(t, "htpasswd"), "-cbB", "-C", "4", admins, "ann", "secret")
 	mustRun(t, dir, program(t, "htpasswd"), "-cbB", "-C", "4", staff, "sam", "other")
 	configure := func() (a [3]string, conf string) {
@@ -37,7 +39,8 @@ pools: { app: { nodes: [ %q ] } }
 		return "Authorization: Basic " + base64.StdEncoding.EncodeToString([]byte(credentials))
 	}
 	const upgrade = "Connection: Upgrade\nUpgrade: websocket\nSec-WebSocket-Version: 13\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\n"
-	ann, sam := as("ann:secret"), as("sam:other")
+	ann := as("ann:secret")
+	sam := as("sam:other")
 	requests := []ruleRequest{
 		{target: "/", fields: "X-User: root\nX_User: root", want: "200"},
 		{target: "/admin/public/a", want: "200"},

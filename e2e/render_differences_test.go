@@ -168,7 +168,8 @@ func TestRenderedFilesDifferFromRoostOnlyAsDocumented(t *testing.T) {
 	a, b := comparedNode(t, "a"), comparedNode(t, "b")
 	own := porttest.Free(t)
 	serveConfig(t, 1, `admin: { listen: "ADMIN" }`+fmt.Sprintf(comparedConfig, portIn(own), a, b))
-	requests, results := comparedRequests(), map[string]string{}
+	requests := comparedRequests()
+	results := map[string]string{}
 	for _, q := range requests {
 		results[q.name] = q.send(t.Context(), own)
 		if !strings.Contains(results[q.name], q.want) {
@@ -177,14 +178,16 @@ func TestRenderedFilesDifferFromRoostOnlyAsDocumented(t *testing.T) {
 	}
 	for _, name := range []string{"nginx", "haproxy"} {
 		t.Run(name, func(t *testing.T) {
-			dir, address := t.TempDir(), porttest.Free(t)
+			dir := t.TempDir()
+			address := porttest.Free(t)
 			startRendered(t, name, address, dir, fmt.Sprintf(comparedConfig, portIn(address), a, b))
 			file, err := os.ReadFile(filepath.Join(dir, "roost.conf"))
 			if err != nil {
 				t.Fatal(err)
 			}
 			for _, q := range requests {
-				got, words := q.send(t.Context(), address), q.differs[name]
+				got := q.send(t.Context(), address)
+				words := q.differs[name]
 				switch {
 				case (got != results[q.name]) != (words != ""):
 					t.Errorf("%s: %s responded %q, and Roost %q; want a difference if and only if one is documented (here: %q)", q.name, name, got, results[q.name], words)

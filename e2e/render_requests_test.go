@@ -53,7 +53,7 @@ func rulesNode(t *testing.T) string {
 func ruleFields(h http.Header) string {
 	var fields []string
 	for name, values := range h {
-		if name[0] == 'X' && !strings.HasPrefix(name, "X-Forwarded-") || name == "Location" {
+		if (name[0] == 'X' && !strings.HasPrefix(name, "X-Forwarded-")) || name == "Location" {
 			fields = append(fields, " "+name+"="+strings.Join(values, ","))
 		}
 	}

@@ -205,7 +205,8 @@ pools: { pads: { nodes: [ "%s" ] } }
 		}
 	}
 	for i := range 20 {
-		page, socket := ruleRequest{target: fmt.Sprint("/p/My%20Pad", i)}, ruleRequest{target: fmt.Sprint("/socket?pad=my+pad", i)}
+		page := ruleRequest{target: fmt.Sprint("/p/My%20Pad", i)}
+		socket := ruleRequest{target: fmt.Sprint("/socket?pad=my+pad", i)}
 		if a, b := page.send(t, addresses), socket.send(t, addresses); a != b {
 			t.Errorf("pad %d: the path key got %q, and the query key %q; want the same node", i, a, b)
 		}

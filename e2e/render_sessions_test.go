@@ -79,7 +79,8 @@ func TestRenderedHAProxyCookieNamesItsNode(t *testing.T) {
 	const route = `key: "cookie:lb", on_missing_key: set_cookie`
 	nodes := loginNodes(t, "a", "b", "c", "d")
 	before, after := startSessionSite(t, route, nodes[:2]), startSessionSite(t, route, nodes[1:]) // a is replaced by c and d
-	started, failedOver := map[string]int{}, map[string]int{}
+	started := map[string]int{}
+	failedOver := map[string]int{}
 	for range 30 {
 		first, cookie := before.send("GET", "/")
 		started[first]++
@@ -147,7 +148,8 @@ func TestRenderedHAProxyLearnsTheApplicationsCookie(t *testing.T) {
 	t.Parallel()
 	nodes := loginNodes(t, "a", "b", "c")
 	for _, route := range []string{`key: "cookie:sid"`, `key: "cookie:sid", on_missing_key: set_cookie`} {
-		site, used := startSessionSite(t, route, nodes), map[string]int{}
+		site := startSessionSite(t, route, nodes)
+		used := map[string]int{}
 		for range 30 {
 			first, cookie := site.send("POST", "/login")
 			used[first]++

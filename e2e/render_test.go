@@ -25,7 +25,8 @@ func TestRenderedNginxAndHAProxyKeepKeyAffinity(t *testing.T) {
 	}
 	for _, name := range []string{"nginx", "haproxy"} {
 		t.Run(name, func(t *testing.T) {
-			dir, addr := t.TempDir(), porttest.Free(t)
+			dir := t.TempDir()
+			addr := porttest.Free(t)
 			conf := fmt.Sprintf(`
 listeners: { web: { address: %q } }
 routes:
@@ -108,7 +109,9 @@ func TestRenderedNginxAndHAProxyChooseCertificatesByHost(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"nginx", "haproxy"} {
 		t.Run(name, func(t *testing.T) {
-			dir, addr, authority := t.TempDir(), porttest.Free(t), newCA(t)
+			dir := t.TempDir()
+			addr := porttest.Free(t)
+			authority := newCA(t)
 			var files []string
 			for i, hosts := range [][]string{{"example.com", "*.example.com"}, {"example.org"}} {
 				p := authority.issue(t, int64(10+i), hosts...)

@@ -12,7 +12,9 @@ import (
 
 func TestRenderUsesTheVariablesOfTheRunningBalancer(t *testing.T) {
 	t.Parallel()
-	dir, admin, address := files(t.TempDir()), porttest.Free(t), porttest.Free(t)
+	dir := files(t.TempDir())
+	admin := porttest.Free(t)
+	address := porttest.Free(t)
 	dir.write(t, "notice.txt", []byte("closed for lunch"))
 	config := dir.write(t, "roost.yaml", fmt.Appendf(nil, `
 listeners: { web: { address: "${ADDRESS}" } }

@@ -48,7 +48,8 @@ func breakResolver(t *testing.T) *balancer {
 		missing(t, "a private resolv.conf needs root")
 	}
 	var failing atomic.Bool
-	admin, node := porttest.Free(t), strings.Replace(echoes(t, 1)[0], "127.0.0.1", "n1.test", 1)
+	admin := porttest.Free(t)
+	node := strings.Replace(echoes(t, 1)[0], "127.0.0.1", "n1.test", 1)
 	cmd := exec.Command(program(t, "unshare"), "-m", "sh", "-c", `mount --bind "$0" /etc/resolv.conf && exec "$@"`, startResolver(t, &failing),
 		roostBinary(t), "serve", "--admin", admin, "--listen", "127.0.0.1:0", "--nodes", nodeList(node))
 	b := launchCommand(t, cmd, shortDir(t), admin)

@@ -29,7 +29,9 @@ func TestRollingRestartsFailNothing(t *testing.T) {
 	now := serve(t, "--nodes", nodes)
 	service.Store(now)
 
-	kept, fresh, h2 := newClient(t, false), newClient(t, false), newClient(t, true)
+	kept := newClient(t, false)
+	fresh := newClient(t, false)
+	h2 := newClient(t, true)
 	fresh.Transport.(*http.Transport).DisableKeepAlives = true
 	l := startLoad(t, rate, func(ctx context.Context, c *call) {
 		client := kept

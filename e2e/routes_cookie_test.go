@@ -17,9 +17,11 @@ func TestStickyCookieWorksAcrossBalancers(t *testing.T) {
 	}
 	boot(t, ms...)
 	agree(t, ms)
-	client, moved := newClient(t, false), few{t: t}
+	client := newClient(t, false)
+	moved := few{t: t}
 	defer moved.close()
-	cookies, visitors := map[string]bool{}, map[string]int{}
+	cookies := map[string]bool{}
+	visitors := map[string]int{}
 	for i := range 1000 {
 		client.Jar, _ = cookiejar.New(nil) // cookies ignore ports, so the three balancers count as one site
 		first, _ := get(t, client, ms[i%3].url("/first"))
@@ -50,7 +52,7 @@ func TestChromiumKeepsTheStickyCookie(t *testing.T) {
 			var next seen
 			p.eval(fmt.Sprintf(`fetch("/next%d").then(r => r.json())`, i), &next)
 			cookie, err := (&http.Request{Header: next.Header}).Cookie(name)
-			if err != nil || next.Node != first.Node || i > 0 && cookie.Value != key {
+			if err != nil || next.Node != first.Node || (i > 0 && cookie.Value != key) {
 				t.Fatalf("%s: request %d went to %s with cookies %q, want %s and an unchanged cookie %s", site, i, next.Node, next.Header["Cookie"], first.Node, name)
 			}
 			key = cookie.Value

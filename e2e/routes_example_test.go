@@ -50,7 +50,8 @@ func serveExample(t testing.TB, name string, edits ...string) *exampleSite {
 
 	s := &exampleSite{ca: newCA(t)}
 	s.ca.issue(t, 2, "example.com")
-	dir, admin := files(t.TempDir()), porttest.Free(t)
+	dir := files(t.TempDir())
+	admin := porttest.Free(t)
 	if err := os.Symlink(s.ca.dir, filepath.Join(string(dir), "certs")); err != nil {
 		t.Fatal(err)
 	}
@@ -124,7 +125,8 @@ func (c *siteClient) get(target string, header ...string) siteResponse {
 	u := &url.URL{Scheme: c.scheme, Host: "example.com"}
 	u.Opaque, u.RawQuery, _ = strings.Cut(target, "?")
 	if strings.HasPrefix(target, "//") { // net/url would take an opaque path like this for a host
-		u.Path, u.Opaque = u.Opaque, ""
+		u.Path = u.Opaque
+		u.Opaque = ""
 	}
 	req := &http.Request{Method: http.MethodGet, URL: u, Header: http.Header{}}
 	for i := 0; i < len(header); i += 2 {

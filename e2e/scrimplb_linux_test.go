@@ -39,7 +39,8 @@ func newScrimpSite(t *testing.T, hosts ...string) *scrimpSite {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.new, s.target = s.dir+"/scrimplb", s.dir+"/sites.conf"
+	s.new = s.dir + "/scrimplb"
+	s.target = s.dir + "/sites.conf"
 	s.run("ln", "-s", roostBinary(t), s.new)
 	if s.old == "" {
 		s.old = built(t, "oldgossip", "testdata/oldgossip")
@@ -116,7 +117,8 @@ func (s *scrimpSite) restart(host, binary string, apps ...scrimpApp) {
 	ready := "listening as"
 	if binary == s.new {
 		nginx := strings.Join(s.nginx(), " ")
-		args, ready = append(args, "-state", s.dir+"/"+host, "-nginx-test", nginx+" -t", "-nginx-reload", nginx+" -s reload"), "gossiping"
+		args = append(args, "-state", s.dir+"/"+host, "-nginx-test", nginx+" -t", "-nginx-reload", nginx+" -s reload")
+		ready = "gossiping"
 	}
 	s.stop(host)
 	s.running[host] = start(s.t, s.hosts[host].command(program(s.t, "unshare"), args...))
@@ -135,7 +137,8 @@ func (s *scrimpSite) stop(host string) {
 
 // printed returns the upstreams of the last file that a balancer printed.
 func (s *scrimpSite) printed(host string) string {
-	text, first := s.running[host].stdout.tail(maxLines), "# Made by roost"
+	text := s.running[host].stdout.tail(maxLines)
+	first := "# Made by roost"
 	if !strings.Contains(text, first) {
 		first = "listen 80 default_server"
 	}

@@ -128,7 +128,8 @@ func TestSingleInstanceClosesWebSocketsAndFinishesRequests(t *testing.T) {
 	t.Parallel()
 	d := newDeployedService(t, true, map[string]any{"instances": 1, "stop_timeout": "1m"})
 	d.serve(t, "v0", 1)
-	socket, release := d.webSocket(t), d.hold(t)
+	socket := d.webSocket(t)
+	release := d.hold(t)
 	held := make(chan call)
 	go func() {
 		var c call

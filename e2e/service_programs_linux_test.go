@@ -88,7 +88,8 @@ func prepareContainer(t *testing.T, dir string, user int) string {
 
 // docs/uses/services.md names these programs as tested.
 func TestRealProgramsRunAsServices(t *testing.T) {
-	s, bin := newSite(t, "server", "client"), worldReadableRoost(t)
+	s := newSite(t, "server", "client")
+	bin := worldReadableRoost(t)
 	port := 8000
 	for name, p := range realPrograms() {
 		for _, user := range []int{0, nobody} {
@@ -101,10 +102,12 @@ func TestRealProgramsRunAsServices(t *testing.T) {
 
 func testRealProgram(t *testing.T, s *site, bin string, p realProgram, user int, address string) {
 	program(t, p.needs)
-	dir, owner := shortDir(t), user
+	dir := shortDir(t)
+	owner := user
 	service := map[string]any{"port": 3000, "environment": []string{"XDG_RUNTIME_DIR"}}
 	if p.notRoot {
-		owner, service["user"] = nobody, "nobody"
+		owner = nobody
+		service["user"] = "nobody"
 	}
 	for name, text := range p.files {
 		path := filepath.Join(dir, name)
@@ -197,7 +200,8 @@ func testRealProgram(t *testing.T, s *site, bin string, p realProgram, user int,
 // A dual-stack program cannot have both sockets while a client from another host waits for IPv4, and no proxy may stand in.
 func TestADualStackServiceServesBothFamiliesAfterARestart(t *testing.T) {
 	s := newSite(t, "server", "client")
-	server, client := s.hosts["server"], s.hosts["client"]
+	server := s.hosts["server"]
+	client := s.hosts["client"]
 	s.run("ip", "-n", server.ns, "addr", "add", "fd77::1/64", "dev", "eth0", "nodad")
 	s.run("ip", "-n", client.ns, "addr", "add", "fd77::2/64", "dev", "eth0", "nodad")
 	b := &running{bin: roostBinary(t), socket: filepath.Join(shortDir(t), "s")}
@@ -233,7 +237,8 @@ func TestADualStackServiceServesBothFamiliesAfterARestart(t *testing.T) {
 
 func TestServiceAddressInUseDoesNotAffectOtherServices(t *testing.T) {
 	t.Parallel()
-	dir, free := shortDir(t), porttest.Free(t)
+	dir := shortDir(t)
+	free := porttest.Free(t)
 	used, err := net.Listen("tcp", porttest.Free(t))
 	if err != nil {
 		t.Fatal(err)

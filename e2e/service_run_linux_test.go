@@ -28,7 +28,8 @@ type running struct {
 // runService runs a program behind `roost run` as a user, and waits until the listener is open.
 func runService(t *testing.T, bin string, user, port int, command ...string) *running {
 	t.Helper()
-	dir, address := shortDir(t), porttest.Free(t)
+	dir := shortDir(t)
+	address := porttest.Free(t)
 	if err := os.Chown(dir, user, user); err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +37,8 @@ func runService(t *testing.T, bin string, user, port int, command ...string) *ru
 	s.client.Timeout = patience
 	args := []string{"run", "--listen", address, "--port", strconv.Itoa(port), "--freeze", "1s", "--admin-socket", s.socket, "--"}
 	cmd := exec.Command(bin, append(args, command...)...)
-	cmd.Dir, cmd.Env = dir, []string{usualPath, "HOME=" + dir, "TMPDIR=" + dir, s.mark}
+	cmd.Dir = dir
+	cmd.Env = []string{usualPath, "HOME=" + dir, "TMPDIR=" + dir, s.mark}
 	s.child = startAs(t, cmd, user)
 	t.Cleanup(func() { // runs before the kill, so that the program and its files are cleaned up
 		s.cmd.Process.Signal(syscall.SIGINT)

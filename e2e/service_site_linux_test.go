@@ -220,7 +220,8 @@ func (d *deployedService) deployTenTimes(t *testing.T) {
 	serving := "v0"
 	for n, version := range []string{"v1", "broken2", "v3", "v4", "broken5", "broken6", "v7", "v8", "v9", "v10"} {
 		socket := d.webSocket(t)
-		upgrades, release := n == 3 || n == 7, func() {}
+		upgrades := n == 3 || n == 7
+		release := func() {}
 		if upgrades {
 			release = d.hold(t)
 		}

@@ -189,7 +189,8 @@ func TestRoostRunEndsWithItsTerminal(t *testing.T) {
 // A supervisor in a separate systemd unit keeps its services running when the balancer is killed or stopped.
 func TestASupervisorOfItsOwnKeepsServicesWithoutABalancer(t *testing.T) {
 	t.Parallel()
-	dir, address := shortDir(t), porttest.Free(t)
+	dir := shortDir(t)
+	address := porttest.Free(t)
 	manager, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Net: "unixgram", Name: filepath.Join(dir, "notify")})
 	if err != nil {
 		t.Fatal(err)

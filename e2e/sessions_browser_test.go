@@ -29,7 +29,8 @@ func TestPHPSessionsSurviveAddingAndDrainingNodes(t *testing.T) {
 
 func TestSocketIOPollingSurvivesAddingAndDrainingNodes(t *testing.T) {
 	t.Parallel()
-	node, dir := program(t, "node"), npmInstall(t, "socket.io", t.TempDir())
+	node := program(t, "node")
+	dir := npmInstall(t, "socket.io", t.TempDir())
 	testSessionsInChromium(t, `{ key: "cookie:lb", on_missing_key: set_cookie }`, func(name, addr string) *exec.Cmd {
 		return exec.Command(node, dir+"/server.mjs", name, addr)
 	})

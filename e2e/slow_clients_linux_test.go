@@ -25,7 +25,8 @@ def app(env, start):
 
 func TestStalledClientsDoNotOccupyTheOnlyWorkerOfGunicorn(t *testing.T) {
 	t.Parallel()
-	dir, addr := t.TempDir(), porttest.Free(t)
+	dir := t.TempDir()
+	addr := porttest.Free(t)
 	files(dir).write(t, "app.py", []byte(sizedApp))
 	start(t, exec.Command(program(t, "gunicorn"), "--chdir", dir, "--timeout", "0", "--bind", addr, "app:app")).listens(t, addr)
 	b := serveConfig(t, 1, fmt.Sprintf(`listeners: { web: { address: "127.0.0.1:0", limits: { body_timeout: 1h, send_timeout: 1h } } }

@@ -93,7 +93,8 @@ func BenchmarkPageOnASlowLink(b *testing.B) { benchmark(b, browseOnSlowLink) }
 func browseOnSlowLink(t testing.TB) {
 	program(t, "tc")
 	network := newSite(t, "browser", "server")
-	browser, server := network.hosts["browser"], network.hosts["server"]
+	browser := network.hosts["browser"]
+	server := network.hosts["server"]
 	for h, rate := range map[*host]string{server: "20mbit", browser: "5mbit"} {
 		network.run("ip", "-n", h.ns, "link", "set", "eth0", "gso_max_size", "1500")
 		network.run("tc", "-n", h.ns, "qdisc", "add", "dev", "eth0", "root", "handle", "1:", "htb", "default", "1")

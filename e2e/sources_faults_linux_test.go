@@ -50,7 +50,8 @@ type faultProxy struct {
 func (p *faultProxy) set(f answerFault) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.fault, p.applied = f, false
+	p.fault = f
+	p.applied = false
 	if p.endWatch != nil {
 		p.endWatch()
 	}
@@ -142,7 +143,8 @@ func (p *faultProxy) injectFault(resp *http.Response) error {
 	case answerCut:
 		text = text[:len(text)/2]
 	case answerGone:
-		resp.StatusCode, text = http.StatusGone, []byte("[]")
+		resp.StatusCode = http.StatusGone
+		text = []byte("[]")
 	}
 	resp.Header.Del("Content-Length")
 	resp.Body = io.NopCloser(bytes.NewReader(text))
@@ -178,7 +180,9 @@ func (p *faultProxy) serveDNS(t *testing.T, h *host) {
 			w.WriteMsg(new(dns.Msg).SetRcode(q, dns.RcodeRefused))
 		case answerCut: // between two records, where it is hardest to notice
 			whole, _ := m.Pack()
-			m.Answer, m.Ns, m.Extra = m.Answer[:2], nil, nil
+			m.Answer = m.Answer[:2]
+			m.Ns = nil
+			m.Extra = nil
 			w.Write(whole[:m.Len()])
 		default:
 			w.WriteMsg(m)

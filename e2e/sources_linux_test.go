@@ -90,12 +90,13 @@ func survivesFaults(t *testing.T, r *nodeRegistry) {
 	right := time.Now()
 	l.begun(t, rate)
 
-	calls, failures := l.finish(t), few{t: t}
+	calls := l.finish(t)
+	failures := few{t: t}
 	defer failures.close()
 	var longest time.Duration
 	for _, c := range calls {
 		longest = max(longest, c.end.Sub(c.begin))
-		if c.failed() || c.begin.After(right) && !slices.Contains(r.nodes[2:], c.node) {
+		if c.failed() || (c.begin.After(right) && !slices.Contains(r.nodes[2:], c.node)) {
 			failures.Errorf("request failed, or reached a node that is no longer listed: %v", c)
 		}
 	}

@@ -56,7 +56,8 @@ func (d *deployment) add(t *testing.T, conditions string) *testPod {
 	if conditions != podStarting {
 		p.barredFrom.Store(math.MaxInt64)
 	}
-	requests, sockets := echo(p.name), &room{p.name, newRoomEvents()}
+	requests := echo(p.name)
+	sockets := &room{p.name, newRoomEvents()}
 	node := host{ns: d.api.host.ns, ip: p.ip}
 	serveNode(t, node.listen(t, 80), http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		step, _ := strconv.ParseInt(r.URL.Query().Get("step"), 10, 64)
@@ -104,7 +105,8 @@ func (d *deployment) serve(t *testing.T, binary string, i int, settings, more st
 // cluster starts one balancer for each binary, and waits until they have the same tables.
 func (d *deployment) cluster(t *testing.T, binaries ...string) (all []*balancer) {
 	t.Helper()
-	key, firstPort := gossipKey(t), 7900+10*d.number
+	key := gossipKey(t)
+	firstPort := 7900 + 10*d.number
 	for i, binary := range binaries {
 		all = append(all, d.serve(t, binary, i, "", fmt.Sprintf("gossip: { member: roost-%d, listen: '127.0.0.1:%d', key: %q, join: [ '127.0.0.1:%d' ] }", i, firstPort+i, key, firstPort)))
 	}
@@ -197,7 +199,8 @@ func testRolloutWithStoppedBalancer(t *testing.T, d *deployment) {
 	balancers := d.cluster(t, roostBinary(t), roostBinary(t), roostBinary(t))
 	d.apply(t, balancers...)
 	balancers[0].term(t)
-	running, client := balancers[1:], d.client(t)
+	running := balancers[1:]
+	client := d.client(t)
 	var step atomic.Int64 // separates the requests that began before a change from those after it
 	l := startLoad(t, 200, func(ctx context.Context, c *call) {
 		exchange(ctx, client, running[c.n%2].url(fmt.Sprintf("%s?step=%d", keyOf(c.n/2), step.Load())), nil, c)
@@ -271,7 +274,8 @@ func testRolloutWithRelease(t *testing.T, d *deployment, released string) {
 }
 
 func testRoomsOutliveTermination(t *testing.T, d *deployment) {
-	leaving, staying := d.add(t, podReady), d.add(t, podReady)
+	leaving := d.add(t, podReady)
+	staying := d.add(t, podReady)
 	d.publish(t)
 	b := d.serve(t, roostBinary(t), 0, "keeps: rooms, moves: when_idle", "")
 	d.apply(t, b)
@@ -342,7 +346,8 @@ func testSessionsOutliveTermination(t *testing.T, d *deployment) {
 	d.publish(t)
 	b := d.serve(t, roostBinary(t), 0, "", "routes: [ { key: 'cookie:lb', on_missing_key: set_cookie } ]")
 	d.apply(t, b)
-	visitor, stranger := d.client(t), d.client(t)
+	visitor := d.client(t)
+	stranger := d.client(t)
 	visitor.Jar, _ = cookiejar.New(nil)
 	expect := func(when string, client *http.Client, pod *testPod) {
 		t.Helper()

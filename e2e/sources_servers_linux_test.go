@@ -213,7 +213,8 @@ func kubeconfigVariable(t *testing.T, cluster, token string) string {
 
 // newAPIServer starts etcd, and prepares a Kubernetes API server without a fault proxy.
 func newAPIServer(t *testing.T) *nodeRegistry {
-	apiserver, etcd := optionalProgram(t, "kube-apiserver"), program(t, "etcd")
+	apiserver := optionalProgram(t, "kube-apiserver")
+	etcd := program(t, "etcd")
 	r := newNodeRegistry(t, "kubernetes:default/api:http", kubeconfigVariable(t, `server: "http://`+faultProxyAddress+`"`, registryToken))
 	r.scheme = "https"
 	r.exact = true
@@ -253,7 +254,8 @@ func newPodmanRegistry(t *testing.T) *nodeRegistry {
 	names := map[string]string{}
 	for _, name := range []string{"a", "b", "c", "d"} {
 		ip := p.run(name)
-		r.nodes, names[ip] = append(r.nodes, ip), name
+		r.nodes = append(r.nodes, ip)
+		names[ip] = name
 	}
 	r.start = func() { r.server = p.serve() }
 	r.list = listOneByOne(r.nodes, func(ip string) { p.must("unpause", names[ip]) }, func(ip string) { p.must("pause", names[ip]) })

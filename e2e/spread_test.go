@@ -40,7 +40,9 @@ func newHoldingNodes(t *testing.T, n int) *holdingNodes {
 
 // hold sends n requests for /hot, each when the one before has reached its node, and counts them by node.
 func (h *holdingNodes) hold(t *testing.T, b *balancer, n int) []int {
-	client, counts, failed := newClient(t, false), make([]int, len(h.addrs)), make(chan error, n)
+	client := newClient(t, false)
+	counts := make([]int, len(h.addrs))
+	failed := make(chan error, n)
 	for range n {
 		h.clients.Go(func() {
 			resp, _, err := do(client, http.MethodPost, b.url("/hot"), nil)
@@ -89,7 +91,8 @@ func TestBalancersShareTheLoadsOfTheirNodes(t *testing.T) {
 	boot(t, ms...)
 	agree(t, ms)
 
-	client, reached := newClient(t, false), map[string]bool{}
+	client := newClient(t, false)
+	reached := map[string]bool{}
 	for i := range 10 {
 		_, node := get(t, client, ms[i%3].url("/idle"))
 		reached[node] = true

@@ -39,7 +39,8 @@ func stallStreams(t testing.TB) {
 	for _, node := range []struct{ protocol, listen string }{{"http1", ""}, {"h2c", "http2"}} {
 		server := startNginxWith(t, fmt.Sprintf(`listen ADDRESS %s backlog=4096 sndbuf=64k; root %s; open_file_cache max=10; location /small { return 200; } location /healthz { return 200; }`,
 			node.listen, files))
-		admin, config := porttest.Free(t), filepath.Join(t.TempDir(), "roost.yaml")
+		admin := porttest.Free(t)
+		config := filepath.Join(t.TempDir(), "roost.yaml")
 		if err := os.WriteFile(config, fmt.Appendf(nil, `
 listeners: { web: { address: "127.0.0.1:0" } }
 pools: { files: { nodes: [ "n1=%s" ], protocol: %s, health: { probe: /healthz, interval: 500ms, fall: 10 } } }
@@ -77,9 +78,12 @@ admin: { listen: %q }
 
 		healthChecks := func() int { return strings.Count(readText(t, server.log), "/healthz 200") }
 		var slowest time.Duration
-		statuses, requests, before := map[int]int{}, 0, healthChecks()
+		statuses := map[int]int{}
+		requests := 0
+		before := healthChecks()
 		waittest.Within(t, promptly, func() string {
-			client, began := newClient(t, true), time.Now()
+			client := newClient(t, true)
+			began := time.Now()
 			statuses[statusOf(t, client, b.url("/small"))]++
 			slowest = max(slowest, time.Since(began))
 			client.CloseIdleConnections()
@@ -111,7 +115,8 @@ func openAndStall(t testing.TB, c net.Conn) {
 	const streams = 128
 	c.SetDeadline(time.Now().Add(time.Minute))
 	var block, out bytes.Buffer
-	encoder, frames := hpack.NewEncoder(&block), http2.NewFramer(&out, c)
+	encoder := hpack.NewEncoder(&block)
+	frames := http2.NewFramer(&out, c)
 	out.WriteString(http2.ClientPreface)
 	frames.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize})
 	for i := range uint32(streams) {

@@ -30,7 +30,8 @@ func TestReleasedVersionFollowsTablesWhileTheStoreIsDown(t *testing.T) {
 
 // replaceNodesWithoutStore replaces three nodes behind three balancers. The last runs lastBinary, unless that is "".
 func replaceNodesWithoutStore(t *testing.T, keeps, lastBinary string) {
-	etcd, nodes := etcdtest.Start(t), strings.Split(nodeList(echoes(t, 6)...), ",")
+	etcd := etcdtest.Start(t)
+	nodes := strings.Split(nodeList(echoes(t, 6)...), ",")
 	ms := newMembers(t, etcd.URL(), strings.Join(nodes[:3], ","))
 	for _, m := range ms {
 		m.config = strings.Replace(memberConfig, "default:", "default:\n    keeps: "+keeps, 1)

@@ -53,7 +53,8 @@ func newTenantSite(t *testing.T, balancers int) *tenantSite {
 	for _, name := range []string{"a", "b", "c", "d"} {
 		r := &imageRegistry{name: name, addr: porttest.Free(t), dir: t.TempDir()}
 		r.start(t)
-		s.registries, nodes = append(s.registries, r), append(nodes, name+"="+r.addr)
+		s.registries = append(s.registries, r)
+		nodes = append(nodes, name+"="+r.addr)
 	}
 	recipe := regexp.MustCompile("(?s)## Tenants.*?```yaml\n(.*?)```").FindStringSubmatch(readText(t, "../docs/uses/stores.md"))[1]
 	recipe = regexp.MustCompile(`nodes: .*`).ReplaceAllString(strings.Replace(recipe, ":8080", "%s", 1), "nodes: [ %s ]")
@@ -78,7 +79,8 @@ func (s *tenantSite) boot(t *testing.T) {
 // push uploads a new blob for a tenant, through the next balancer.
 func (s *tenantSite) push(tenant string) error {
 	content := fmt.Sprint("blob ", len(s.blobs))
-	blobs, digest := "/v2/"+tenant+"/web/blobs/", fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(content)))
+	blobs := "/v2/" + tenant + "/web/blobs/"
+	digest := fmt.Sprintf("sha256:%x", sha256.Sum256([]byte(content)))
 	resp, text, err := do(s.client, http.MethodPost, s.balancers[len(s.blobs)%len(s.balancers)].url(blobs+"uploads/"), nil)
 	if err == nil && resp.StatusCode == http.StatusAccepted {
 		resp, text, err = do(s.client, http.MethodPut, resp.Header.Get("Location")+"&digest="+digest, []byte(content))

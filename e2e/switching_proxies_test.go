@@ -35,7 +35,8 @@ func decidingPartsFrom(t *testing.T, addr string, clients func(i int) *http.Clie
 // front forwards all requests to the group app, which has the directive and the servers.
 func startOldProxy(t *testing.T, name, front, directive string, servers ...string) string {
 	t.Helper()
-	dir, addr := t.TempDir(), porttest.Free(t)
+	dir := t.TempDir()
+	addr := porttest.Free(t)
 	var conf string
 	var args []string
 	switch name {
@@ -74,7 +75,9 @@ func startOldProxy(t *testing.T, name, front, directive string, servers ...strin
 // startTraefik starts Traefik with one setting of its router, middleware or service, and returns its address.
 func startTraefik(t *testing.T, setting string, servers ...string) string {
 	t.Helper()
-	rule, middleware, service := "rule: PathPrefix(`/`)", "headers: { customRequestHeaders: { X-Via: traefik } }", ""
+	rule := "rule: PathPrefix(`/`)"
+	middleware := "headers: { customRequestHeaders: { X-Via: traefik } }"
+	service := ""
 	switch name, _, _ := strings.Cut(setting, ":"); name {
 	case "rule":
 		rule = setting

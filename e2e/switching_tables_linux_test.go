@@ -62,7 +62,8 @@ func observeAffinity(t *testing.T, addr string) string {
 // observeCookies describes the cookie that new visitors get, and checks that it keeps each of them on one node.
 func observeCookies(t *testing.T, addr string) string {
 	client := newClient(t, false)
-	nodes, kinds := map[string]bool{}, map[string]bool{}
+	nodes := map[string]bool{}
+	kinds := map[string]bool{}
 	for range 30 {
 		first := responseVia(t, client, "http://"+addr)
 		node := first.Header.Get("Node")

@@ -34,7 +34,7 @@ func TestSwitchingInStepsMovesEachKeyOnce(t *testing.T) {
 						shifted[key] = node
 					}
 				}
-				if got := 100 * len(shifted) / keys; got < percent-8 || got > percent+8 || percent == 100 && got != 100 {
+				if got := 100 * len(shifted) / keys; got < percent-8 || got > percent+8 || (percent == 100 && got != 100) {
 					t.Errorf("Roost got %d%% of the keys, want about %d%%", got, percent)
 				}
 			}

@@ -44,7 +44,9 @@ func startOnTerminal(t *testing.T, cmd *exec.Cmd) *terminal {
 	term := &terminal{child: &child{name: cmd.Path, cmd: cmd, gone: make(chan struct{})}, master: master, slave: slave}
 	term.before = term.settings(t)
 	term.resize(t, 80, 24)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = slave, slave, slave
+	cmd.Stdin = slave
+	cmd.Stdout = slave
+	cmd.Stderr = slave
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true, Pdeathsig: syscall.SIGKILL}
 	check(cmd.Start())
 	var tasks sync.WaitGroup
@@ -96,7 +98,9 @@ var terminalToken = regexp.MustCompile(`\x1b\[([0-?]*)[ -/]*([@-~])|\x1b\].*?(?:
 // screen renders the output so far. It supports cursor positioning and clearing, and records private modes.
 func (term *terminal) screen() (text string, modes map[string]bool) {
 	var cells [50][160]rune
-	x, y, modes := 1, 1, map[string]bool{}
+	x := 1
+	y := 1
+	modes = map[string]bool{}
 	for _, m := range terminalToken.FindAllStringSubmatch(term.raw(), -1) {
 		switch m[2] {
 		case "H":

@@ -30,11 +30,16 @@ func BenchmarkThroughputOverALongLink(b *testing.B) {
 func compareThroughput(b *testing.B, distantNode bool, roundTrip time.Duration) {
 	const rounds, large, small = 5, 48 << 20, 1 << 20
 	s := newSite(b, "balancer", "far")
-	near, far := s.hosts["balancer"], s.hosts["far"]
+	near := s.hosts["balancer"]
+	far := s.hosts["far"]
 	nearIP, farIP := s.longLink(near, far, roundTrip)
-	nodeHost, nodeIP, clientHost := near, nearIP, far
+	nodeHost := near
+	nodeIP := nearIP
+	clientHost := far
 	if distantNode {
-		nodeHost, nodeIP, clientHost = far, farIP, near
+		nodeHost = far
+		nodeIP = farIP
+		clientHost = near
 	}
 	content := make([]byte, large)
 	var ln net.Listener
@@ -61,7 +66,8 @@ func compareThroughput(b *testing.B, distantNode bool, roundTrip time.Duration) 
 			balancer := launchCommand(b, near.command(bin, "serve", "-c", file), shortDir(b), "")
 			balancer.serving(b, 1)
 			for _, step := range steps {
-				client, began := &http.Client{Transport: &http.Transport{DialContext: clientHost.dial}}, time.Now()
+				client := &http.Client{Transport: &http.Transport{DialContext: clientHost.dial}}
+				began := time.Now()
 				resp, err := client.Post(balancer.url(fmt.Sprint("/?", step.down)), "", bytes.NewReader(content[:step.up]))
 				for piece := make([]byte, 64<<10); err == nil; time.Sleep(step.pause) {
 					_, err = io.ReadFull(resp.Body, piece)

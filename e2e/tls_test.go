@@ -55,7 +55,9 @@ store: memory
 // as keys, OCSP stapling, and sessions that resume on another balancer, but not after their CA is removed.
 func TestOpenSSLClientsAreIdentifiedByTheirCertificates(t *testing.T) {
 	t.Parallel()
-	dir, issuer, clients := files(t.TempDir()), pkitest.New(t, "issuer"), pkitest.New(t, "clients")
+	dir := files(t.TempDir())
+	issuer := pkitest.New(t, "issuer")
+	clients := pkitest.New(t, "clients")
 	lb := issuer.Issue(t, nil, "lb.example")
 	dir.pair(t, "lb", lb)
 	dir.write(t, "lb.ocsp", lb.Staple(t, pkitest.Good, time.Now().Add(-time.Hour), time.Now().Add(time.Hour)))
@@ -66,7 +68,8 @@ func TestOpenSSLClientsAreIdentifiedByTheirCertificates(t *testing.T) {
 	thief, thiefKey := dir.pair(t, "thief", pkitest.New(t, "another").Issue(t, device7))
 	nodes := echoes(t, 3)
 	config := fmt.Sprintf(clientsConfig, dir, nodes[0], nodes[1], nodes[2])
-	here, there := serveConfig(t, 1, config), serveConfig(t, 1, config)
+	here := serveConfig(t, 1, config)
+	there := serveConfig(t, 1, config)
 	want := func(out string, words ...string) {
 		t.Helper()
 		for _, w := range words {
@@ -160,15 +163,19 @@ frontend app
 // the trusted CA while the connections are in use.
 func TestMutualTLSToNginxAndHAProxyNodes(t *testing.T) {
 	t.Parallel()
-	haproxy, web := program(t, "haproxy"), program(t, "nginx")
-	dir, ca := files(t.TempDir()), pkitest.New(t, "ca")
+	haproxy := program(t, "haproxy")
+	web := program(t, "nginx")
+	dir := files(t.TempDir())
+	ca := pkitest.New(t, "ca")
 	app := ca.Issue(t, nil, "app.internal")
 	dir.pair(t, "app", app)
 	dir.write(t, "both.pem", app.PEM, app.KeyPEM)
 	dir.pair(t, "lb", ca.Issue(t, nil, "balancer"))
 	dir.write(t, "ca.pem", ca.PEM)
-	atNginx, atHAProxy := porttest.Free(t), porttest.Free(t)
-	nginxConf, haproxyConf := dir.write(t, "nginx.conf", fmt.Appendf(nil, nginxUnderTLS, dir, atNginx)), dir.write(t, "haproxy.cfg", fmt.Appendf(nil, haproxyUnderTLS, dir, atHAProxy))
+	atNginx := porttest.Free(t)
+	atHAProxy := porttest.Free(t)
+	nginxConf := dir.write(t, "nginx.conf", fmt.Appendf(nil, nginxUnderTLS, dir, atNginx))
+	haproxyConf := dir.write(t, "haproxy.cfg", fmt.Appendf(nil, haproxyUnderTLS, dir, atHAProxy))
 	start(t, exec.Command(web, "-e", "stderr", "-p", string(dir), "-c", nginxConf)).listens(t, atNginx)
 	start(t, exec.Command(haproxy, "-db", "-f", haproxyConf)).listens(t, atHAProxy)
 	b := serveConfig(t, 1, fmt.Sprintf(nodesConfig, dir, atNginx, atHAProxy))

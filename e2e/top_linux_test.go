@@ -123,7 +123,8 @@ pools: { functions: { nodes: [ %q ] }, rooms: { nodes: [ %q ] } }
 		t.Error("roost top wrote no colour sequences with an unknown TERM, want some")
 	}
 
-	term, patient := b.top(t, "", "--retry-for", "0s"), b.top(t, "", "--retry-for", "1h")
+	term = b.top(t, "", "--retry-for", "0s")
+	patient := b.top(t, "", "--retry-for", "1h")
 	b.kill()
 	patient.press(t, "", "is not responding")
 	term.endsRestored(t, 4)

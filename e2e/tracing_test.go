@@ -143,7 +143,8 @@ func TestTracePropagatesThroughTwoBalancers(t *testing.T) {
 			}
 			spans := c.await(t, trace, 5)
 			var path []string
-			id, last := got[36:52], spans[got[36:52]]
+			id := got[36:52]
+			last := spans[got[36:52]]
 			for s, ok := spans[id]; ok; s, ok = spans[id] {
 				path = append(path, fmt.Sprint(s.service, " ", s.Kind, " ", s.attrs["http.response.status_code"]))
 				if s.StartTimeUnixNano == 0 || s.EndTimeUnixNano < s.StartTimeUnixNano || s.Status != nil {
@@ -171,7 +172,7 @@ func TestTracePropagatesThroughTwoBalancers(t *testing.T) {
 		}
 		for _, s := range c.await(t, got[3:35], 4) {
 			server := s.Kind == tracepb.Span_SPAN_KIND_SERVER
-			if (s.ParentSpanId == nil) != (server && s.service == "edge") || server && len(s.attrs["roost.key_hash"]) != 16 {
+			if (s.ParentSpanId == nil) != (server && s.service == "edge") || (server && len(s.attrs["roost.key_hash"]) != 16) {
 				t.Errorf("span = %v, want only the edge's server span without a parent, and a key hash of 16 digits on server spans", s)
 			}
 		}
@@ -231,7 +232,8 @@ func TestRequestsSucceedWhileTheCollectorHangs(t *testing.T) {
 // round in which all states take turns, so that noise affects them alike.
 func BenchmarkLatencyWithDeadCollector(b *testing.B) {
 	const rate, requests = 2000, 6000
-	node, client := echoes(b, 1), newClient(b, false)
+	node := echoes(b, 1)
+	client := newClient(b, false)
 	collectors := []struct{ name, addr string }{
 		{"off", ""},
 		{"working", newNode(b, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { io.Copy(io.Discard, r.Body) }))},

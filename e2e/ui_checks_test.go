@@ -82,7 +82,8 @@ func (p *tab) checkAccessibleStates(want map[string]string) {
 		}
 	}
 	p.call("Accessibility.getFullAXTree", nil, &tree)
-	names, states := map[string]string{}, map[string]string{}
+	names := map[string]string{}
+	states := map[string]string{}
 	for _, n := range tree.Nodes {
 		names[n.NodeID] = n.Name.Value
 		if n.Role.Value == "button" && n.Name.Value == "" {
@@ -108,7 +109,8 @@ func (c *chromium) newPage(t testing.TB) *tab {
 		p.call("Emulation.setScrollbarsHidden", cdp{"hidden": true}, nil)
 	}
 	t.Cleanup(func() {
-		thrown, logged := p.events("Runtime.exceptionThrown"), fmt.Sprintf("%s", p.events("Log.entryAdded"))
+		thrown := p.events("Runtime.exceptionThrown")
+		logged := fmt.Sprintf("%s", p.events("Log.entryAdded"))
 		if len(thrown) > 0 || strings.Contains(logged, `"source":"security"`) {
 			t.Errorf("the page threw %s and logged %s, want no exceptions and no security errors", thrown, logged)
 		}

@@ -76,7 +76,8 @@ func startLargePool(t *testing.T, nodes int) *largePool {
 	wg.Go(func() { monitor.Run(t.Context()) })
 	wg.Go(func() { server.Serve(t.Context(), ln, admin.Access{Token: true}) })
 	t.Cleanup(wg.Wait)
-	l.url, l.token = "http://"+ln.Addr().String()+"/ui", strings.TrimSpace(string(text))
+	l.url = "http://" + ln.Addr().String() + "/ui"
+	l.token = strings.TrimSpace(string(text))
 	return l
 }
 
@@ -101,14 +102,16 @@ func (l *largePool) status() core.Status {
 func (l *largePool) kill(node int) {
 	pool := l.snapshot.Load().Pools[0]
 	pool.Nodes = slices.Clone(pool.Nodes)
-	pool.Nodes[node].EffectiveWeight, pool.Nodes[node].Health = 0, core.Unhealthy
+	pool.Nodes[node].EffectiveWeight = 0
+	pool.Nodes[node].Health = core.Unhealthy
 	pool.Seal()
 	l.snapshot.Store(&core.Snapshot{Pools: []core.PoolView{pool}})
 }
 
 // round makes one request for each key.
 func (l *largePool) round(keys int) {
-	pool, record := &l.snapshot.Load().Pools[0], core.Record{Route: new(core.Route), Nanos: 1e6}
+	pool := &l.snapshot.Load().Pools[0]
+	record := core.Record{Route: new(core.Route), Nanos: 1e6}
 	for key := range keys {
 		now := time.Now().UnixNano()
 		record.Key = strconv.AppendInt(record.Key[:0], int64(key), 10)

@@ -32,13 +32,15 @@ func takeReadmePicture(t testing.TB) {
 	var listed, keys []string
 	for i := range 12 {
 		n := startProcess(t, fmt.Sprintf("node-%02d", i+1), "127.0.0.1:0")
-		nodes, listed = append(nodes, n), append(listed, n.name+"="+n.addr)
+		nodes = append(nodes, n)
+		listed = append(listed, n.name+"="+n.addr)
 	}
 	keys = strings.Fields("shop/checkout photos/resize docs/search billing/invoice maps/tiles mail/render chat/history")
 	for len(keys) < 1000 {
 		keys = append(keys, fmt.Sprint("tenant-", len(keys)))
 	}
-	b, client := serve(t, "--nodes", strings.Join(listed, ","), "--key", "query:key"), newClient(t, false)
+	b := serve(t, "--nodes", strings.Join(listed, ","), "--key", "query:key")
+	client := newClient(t, false)
 	p := startChromium(t).newPage(t)
 	p.call("Emulation.setDeviceMetricsOverride", cdp{"width": width, "height": 900, "deviceScaleFactor": 2, "mobile": false}, nil)
 	p.call("Emulation.setScrollbarsHidden", cdp{"hidden": true}, nil)
@@ -78,7 +80,8 @@ func withPalette(t testing.TB, data []byte) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	bounds, pixels := whole.Bounds(), map[color.Color]int{}
+	bounds := whole.Bounds()
+	pixels := map[color.Color]int{}
 	for y := range bounds.Dy() {
 		for x := range bounds.Dx() {
 			pixels[whole.At(x, y)]++
@@ -89,7 +92,8 @@ func withPalette(t testing.TB, data []byte) []byte {
 	for i, c := range slices.SortedFunc(maps.Keys(pixels), func(a, b color.Color) int { return pixels[b] - pixels[a] }) {
 		r, g, b, _ := c.RGBA()
 		if rough := [3]uint32{r >> 12, g >> 12, b >> 12}; len(palette) < 256 && (i < 32 || !taken[rough]) {
-			palette, taken[rough] = append(palette, c), true
+			palette = append(palette, c)
+			taken[rough] = true
 		}
 	}
 	small := image.NewPaletted(bounds, palette)

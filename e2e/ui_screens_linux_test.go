@@ -23,9 +23,12 @@ func TestWebPageShowsOverviewServicesAndDevices(t *testing.T) {
 
 func checkOverviewAndService(t *testing.T, c *chromium) {
 	program(t, "python3")
-	nodes, authority, dir := echoes(t, 3), newCA(t), shortDir(t)
+	nodes := echoes(t, 3)
+	authority := newCA(t)
+	dir := shortDir(t)
 	authority.dir = dir // the page shows the certificate's path
-	cert, script := authority.issue(t, 2, "shop.example.com"), filepath.Join(dir, "notes.sh")
+	cert := authority.issue(t, 2, "shop.example.com")
+	script := filepath.Join(dir, "notes.sh")
 	replaceFile(t, script, "echo '<img src=x> starting'; exec python3 -u -m http.server 3000")
 	notes := porttest.Free(t)
 	b := serveConfig(t, 2, fmt.Sprintf(`

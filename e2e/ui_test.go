@@ -26,7 +26,8 @@ func (p *tab) firstNumbers(link string) (ms float64) {
 
 func BenchmarkFirstNumbersOfThePage(b *testing.B) {
 	benchmark(b, func(t testing.TB) {
-		lb, client := serve(t, "--nodes", nodeList(echoes(t, 3)...)), newClient(t, false)
+		lb := serve(t, "--nodes", nodeList(echoes(t, 3)...))
+		client := newClient(t, false)
 		p := startChromium(t).newPage(t)
 		for i := range 100 {
 			get(t, client, lb.url(fmt.Sprint("/tenant-", i%10)))
@@ -36,7 +37,9 @@ func BenchmarkFirstNumbersOfThePage(b *testing.B) {
 }
 
 func TestWebPageShowsStateAndMakesChanges(t *testing.T) {
-	c, nodes, doomed := startChromium(t), echoes(t, 3), startProcess(t, "n3", "127.0.0.1:0")
+	c := startChromium(t)
+	nodes := echoes(t, 3)
+	doomed := startProcess(t, "n3", "127.0.0.1:0")
 	b := serveConfig(t, 1, fmt.Sprintf(`
 admin: { listen: "ADMIN" }
 listeners: { web: { address: "127.0.0.1:0" } }
@@ -47,7 +50,8 @@ pools:
   idle: { nodes: [ %q ] }
   web: { nodes: [ "n1=%s", "n2=%s", "n3=%s" ] }
 `, nodes[2], nodes[0], nodes[1], doomed.addr))
-	client, keys := newClient(t, false), []string{strings.Repeat("long", 40), "a%E2%80%AEb"}
+	client := newClient(t, false)
+	keys := []string{strings.Repeat("long", 40), "a%E2%80%AEb"}
 	for i := range 8 {
 		keys = append(keys, fmt.Sprint("tenant-", i))
 	}
@@ -89,7 +93,8 @@ pools:
 	})
 
 	t.Run("a drain by keyboard", func(t *testing.T) {
-		p, before := logIn(t), b.status(t).Revision
+		p := logIn(t)
+		before := b.status(t).Revision
 		p.press("ArrowRight", "ArrowRight")
 		for _, no := range []string{"Enter", "Escape", "n"} {
 			p.press("d")

@@ -33,7 +33,8 @@ func testUpgradeKeepsHealth(t *testing.T, from string) {
 		<-time.After(300 * time.Millisecond) // longer than the rest of the upgrade
 		w.WriteHeader(http.StatusServiceUnavailable)
 	}))
-	bin, admin := filepath.Join(shortDir(t), "roost"), porttest.Free(t)
+	bin := filepath.Join(shortDir(t), "roost")
+	admin := porttest.Free(t)
 	install(t, from, bin)
 	file := files(t.TempDir()).write(t, "roost.yaml", fmt.Appendf(nil, `
 listeners: { web: { address: "127.0.0.1:0" } }

@@ -97,7 +97,8 @@ func checkClientClose(t *testing.T, h *roomEvents) {
 // TestWebSocketsWorkWithNpmWS uses ws, the most common WebSocket library for node.js, as the client.
 func TestWebSocketsWorkWithNpmWS(t *testing.T) {
 	t.Parallel()
-	node, dir := program(t, "node", "nodejs"), npmInstall(t, "ws", t.TempDir())
+	node := program(t, "node", "nodejs")
+	dir := npmInstall(t, "ws", t.TempDir())
 	addrs, h := rooms(t, 2)
 	b := serve(t, "--nodes", nodeList(addrs...))
 	out, errs, code := command(t, time.Minute, dir, node, "client.mjs", "ws://"+b.addr)

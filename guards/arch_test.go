@@ -77,7 +77,7 @@ func goFiles(t *testing.T) (paths []string) {
 		if err != nil {
 			return err
 		}
-		if n := d.Name(); d.IsDir() && (n == "testdata" || n == "vendor" || len(n) > 1 && n[0] == '.') {
+		if n := d.Name(); d.IsDir() && (n == "testdata" || n == "vendor" || (len(n) > 1 && n[0] == '.')) {
 			return filepath.SkipDir
 		}
 		if !d.IsDir() && strings.HasSuffix(path, ".go") {
@@ -147,7 +147,8 @@ func ranks() map[string]int {
 
 // forbidden returns the rule that an import between two packages of internal/ breaks, or "".
 func forbidden(name, used string) string {
-	rank, isPure := ranks(), slices.Contains(pure, used)
+	rank := ranks()
+	isPure := slices.Contains(pure, used)
 	switch {
 	case group(used) != group(name) && rank[group(used)] >= rank[group(name)]:
 		return "its folder is not earlier in the order"
@@ -170,7 +171,8 @@ func forbidden(name, used string) string {
 }
 
 func TestArchitecture(t *testing.T) {
-	rank, ps := ranks(), load(t)
+	rank := ranks()
+	ps := load(t)
 	for _, name := range slices.Concat(pure, shared, joining, independent, parsers) {
 		if ps[name] == nil {
 			t.Errorf("%s is in the rules, but does not exist", name)

@@ -28,7 +28,10 @@ func TestConstantsInTheManualMatchTheCode(t *testing.T) {
 		if m == nil {
 			t.Fatalf("the row %q names no package and expression", line)
 		}
-		description, figure, folder, expression := m[1], m[2], m[3], m[4]
+		description := m[1]
+		figure := m[2]
+		folder := m[3]
+		expression := m[4]
 		got, err := code.evaluate(module+"/internal/"+folder, expression)
 		if err != nil {
 			t.Errorf("%s: %v", description, err)

@@ -13,7 +13,8 @@ import (
 
 // TestLinksInDocsResolve checks each relative link in the Markdown files: its file must exist, and so must its heading.
 func TestLinksInDocsResolve(t *testing.T) {
-	link, code := regexp.MustCompile(`\]\(([^)\s]+)\)`), regexp.MustCompile("`[^`\n]*`")
+	link := regexp.MustCompile(`\]\(([^)\s]+)\)`)
+	code := regexp.MustCompile("`[^`\n]*`")
 	checked := 0
 	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
 		switch {
@@ -59,7 +60,8 @@ func prose(t *testing.T, path string) string {
 
 // anchors returns the anchors that GitHub gives to the headings of a text.
 func anchors(text string) (all []string) {
-	punctuation, count := regexp.MustCompile(`[^\pL\pN_ -]`), map[string]int{}
+	punctuation := regexp.MustCompile(`[^\pL\pN_ -]`)
+	count := map[string]int{}
 	for _, m := range regexp.MustCompile(`(?m)^#+ (.*)`).FindAllStringSubmatch(text, -1) {
 		anchor := strings.ReplaceAll(punctuation.ReplaceAllString(strings.ToLower(m[1]), ""), " ", "-")
 		count[anchor]++

@@ -237,7 +237,8 @@ func metrics(t *testing.T) string {
 		if !ok || fmt.Sprint(call.Fun) != "newDesc" {
 			return
 		}
-		name, help := "roost_"+literal(call.Args[0]), literal(call.Args[1])
+		name := "roost_" + literal(call.Args[0])
+		help := literal(call.Args[1])
 		var labels []string
 		for _, arg := range call.Args[2:] {
 			labels = append(labels, literal(arg))
@@ -324,7 +325,8 @@ func accessLogFields(t *testing.T) string {
 		"dropped":        "only in a line of its own, with `ts`: how many lines were lost because the log was too slow",
 	}
 	field := regexp.MustCompile(`[{,]"(\w+)":`)
-	table, seen := header("field", "meaning"), map[string]bool{}
+	table := header("field", "meaning")
+	seen := map[string]bool{}
 	inspectSources(t, func(n ast.Node) {
 		text, ok := n.(*ast.BasicLit)
 		if !ok {

@@ -115,7 +115,8 @@ type exemption struct {
 
 func (c consumer) check(t *testing.T) {
 	t.Helper()
-	base, m := guardedConfig(t), newMutator(t)
+	base := guardedConfig(t)
+	m := newMutator(t)
 	if c.extend != nil {
 		c.extend(base)
 	}
@@ -123,7 +124,8 @@ func (c consumer) check(t *testing.T) {
 	if again, _ := c.output(copyConfig(base)); err != nil || again != first || strings.HasPrefix(first, refusedPrefix) {
 		t.Fatalf("%s must exist, and be the same for equal configurations: error %v, outputs\n%s\nand\n%s", c.name, err, first, again)
 	}
-	exempt, unused := map[string]exemption{}, map[string]bool{}
+	exempt := map[string]exemption{}
+	unused := map[string]bool{}
 	for _, e := range c.exempt {
 		for _, path := range strings.Fields(e.paths) {
 			if unused[path] || e.reason == "" {
@@ -249,7 +251,8 @@ func guardedConfig(t *testing.T) *core.Config {
 	if err != nil {
 		t.Fatal(err)
 	}
-	dir, ca := t.TempDir(), pkitest.New(t, "ca")
+	dir := t.TempDir()
+	ca := pkitest.New(t, "ca")
 	leaf := ca.Issue(t, nil, "example.com")
 	for name, content := range map[string][]byte{
 		"roost.yaml": text, "ca.pem": ca.PEM, "cert.pem": leaf.PEM, "key.pem": leaf.KeyPEM, "groups.csv": []byte("m1,acme\n"),

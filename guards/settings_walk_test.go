@@ -63,7 +63,7 @@ func configFields(t *testing.T, prefix string, typ reflect.Type) (fields []confi
 			continue
 		}
 		inner, nested := ownStruct(f.Type)
-		if !nested || f.Type.Kind() != reflect.Struct && f.Type.Kind() != reflect.Array {
+		if !nested || (f.Type.Kind() != reflect.Struct && f.Type.Kind() != reflect.Array) {
 			fields = append(fields, configField{path, f.Type})
 		}
 		if nested {
@@ -121,7 +121,7 @@ func (f configField) values(cfg *core.Config) (values []any) {
 }
 
 func isEmpty(v reflect.Value) bool {
-	return v.IsNil() || v.Kind() != reflect.Pointer && v.Len() == 0
+	return v.IsNil() || (v.Kind() != reflect.Pointer && v.Len() == 0)
 }
 
 // fill gives an empty pointer, slice or map a zero element.
@@ -226,7 +226,8 @@ func (m *mutator) variants(base *core.Config, f configField) (before *core.Confi
 		f.each(cfg, false, func(v reflect.Value) { m.mutate(f, v, n) })
 		values := f.values(cfg)
 		if !slices.ContainsFunc(seen, func(other []any) bool { return reflect.DeepEqual(other, values) }) {
-			seen, after = append(seen, values), append(after, cfg)
+			seen = append(seen, values)
+			after = append(after, cfg)
 		}
 	}
 	if len(after) == 0 {

@@ -99,7 +99,8 @@ func serveAnnounced(t *testing.T, b *balancer) {
 		if pending != nil {
 			next := base.Extend(pending)
 			listed := next.Listings(&served)
-			pending, served = nil, next.Outcome
+			pending = nil
+			served = next.Outcome
 			b.step(control.ConfiguredAndListed{Configured: control.Configured{Config: next.Config()}, Listed: listed})
 		}
 	})

@@ -136,9 +136,13 @@ func (b *balancer) every(d, jitter time.Duration, do func()) {
 func (b *balancer) boot() {
 	sim := b.sim
 	b.life++
-	b.up, b.paused, b.backlog, b.ready = true, false, nil, false
+	b.up = true
+	b.paused = false
+	b.backlog = nil
+	b.ready = false
 	b.clockOrigin = time.Hour + sim.randomTime(0, 2*time.Hour)
-	b.knownOffset, b.drains = 0, map[nodeKey]core.Stamp{}
+	b.knownOffset = 0
+	b.drains = map[nodeKey]core.Stamp{}
 	b.member = core.Member{ID: b.id, Roles: core.Balancer, Addr: string(b.id) + ":7946"}
 	for i := range b.member.Incarnation {
 		b.member.Incarnation[i] = byte(sim.rnd.Uint32())
@@ -151,10 +155,18 @@ func (b *balancer) boot() {
 	if b.store != nil {
 		o.Store = b.store.id
 	}
-	b.snap, b.targets, b.reachableUntil, b.members, b.topics = nil, map[nodeKey]*target{}, map[core.MemberID]mono.Time{}, nil, map[topic]message{}
+	b.snap = nil
+	b.targets = map[nodeKey]*target{}
+	b.reachableUntil = map[core.MemberID]mono.Time{}
+	b.members = nil
+	b.topics = map[topic]message{}
 	b.lives = map[core.MemberID]int{}
-	b.lease, b.leaseUntil, b.storeEpoch = store.Lease{}, 0, core.Epoch{}
-	b.callFailed, b.writeFailed, b.leaseFailed = false, false, false
+	b.lease = store.Lease{}
+	b.leaseUntil = 0
+	b.storeEpoch = core.Epoch{}
+	b.callFailed = false
+	b.writeFailed = false
+	b.leaseFailed = false
 	b.schedule = catchup.Schedule{}
 	b.world = control.NewWorld(o)
 	sim.logf("%s starts, life %d, %s", b.id, b.life, b.member.Incarnation)
@@ -196,7 +208,9 @@ func (b *balancer) end(graceful bool) {
 	if b.snap != nil {
 		b.endedAt = b.sim.now
 	}
-	b.up, b.ready, b.snap = false, false, nil
+	b.up = false
+	b.ready = false
+	b.snap = nil
 	if b.sim.fleet != nil {
 		b.sim.fleet.balancerEnded(b)
 	}
@@ -291,7 +305,7 @@ func (b *balancer) step(e control.Event) {
 }
 
 func (b *balancer) log(l control.Log) {
-	if l.Level < slog.LevelInfo || !b.sim.verbose && l.Level < slog.LevelError {
+	if l.Level < slog.LevelInfo || (!b.sim.verbose && l.Level < slog.LevelError) {
 		return
 	}
 	text := l.Message
@@ -319,7 +333,8 @@ func (b *balancer) keep(e control.Event, k control.Keep) {
 	if len(tables) != len(k.Manifest.Tables) {
 		b.sim.check.fail("%s stores the manifest of epoch %s without all its tables", b.id, k.Manifest.Epoch)
 	}
-	b.disk.manifest, b.disk.tables = k.Manifest, tables
+	b.disk.manifest = k.Manifest
+	b.disk.tables = tables
 	b.sim.addToDigest(uint64(b.site), k.Manifest.Epoch.Term, k.Manifest.Epoch.Seq, uint64(len(k.Tables)))
 	b.sim.logf("%s is at %s, voters %v, unreachable %v", b.id, k.Manifest.Epoch, k.Manifest.Voters, k.Manifest.Unreachable)
 }
@@ -389,7 +404,8 @@ func (b *balancer) probeNow(key nodeKey) {
 	if o == nil || b.sim.now < o.noBurstUntil {
 		return
 	}
-	o.burstLeft, o.noBurstUntil = 3, b.sim.now.Add(o.Settings.Interval)
+	o.burstLeft = 3
+	o.noBurstUntil = b.sim.now.Add(o.Settings.Interval)
 	if !o.running {
 		b.scheduleProbe(0, key, o)
 	}

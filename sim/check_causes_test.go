@@ -70,7 +70,7 @@ func (f *fleet) watchNodes() {
 	for _, n := range f.nodes {
 		e := &n.excuses
 		e.memory = e.memory || n.memory() > maxMemory
-		out := !n.up || n.paused || n.full && (n.devices == 0 || !allWell)
+		out := !n.up || n.paused || (n.full && (n.devices == 0 || !allWell))
 		if !out && !n.full {
 			continue
 		}
@@ -121,7 +121,7 @@ func (f *fleet) checkOwners(b *balancer, next *core.Snapshot) {
 	if f.onSnapshot != nil {
 		f.onSnapshot(b, is)
 	}
-	if was == nil || f.disrupted || was.Table == is.Table && was.Liveness == is.Liveness {
+	if was == nil || f.disrupted || (was.Table == is.Table && was.Liveness == is.Liveness) {
 		return
 	}
 	f.watchNodes()

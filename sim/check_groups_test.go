@@ -92,7 +92,7 @@ func (f *fleet) watchGroups() {
 	}
 	for _, g := range f.groups {
 		g.scattered = g.scattered && (g.split() || slices.ContainsFunc(g.batches, func(d *batch) bool { return d.at == nil || d.orphaned }))
-		g.scattered = g.scattered || g.split() && slices.ContainsFunc(g.batches, func(d *batch) bool { return f.failedLately(d.node) })
+		g.scattered = g.scattered || (g.split() && slices.ContainsFunc(g.batches, func(d *batch) bool { return f.failedLately(d.node) }))
 		if !g.split() || g.scattered {
 			g.wholeAt = f.now
 		} else if lasted := f.now.Sub(g.wholeAt); lasted > maxSplit+time.Duration(g.size)*time.Second/time.Duration(f.rate) {

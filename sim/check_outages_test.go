@@ -71,7 +71,7 @@ func (o *outages) awaitAbsent(nodes []*node, from mono.Time, lasts time.Duration
 	for _, n := range nodes {
 		o.absences[n] = absence{from, o.now.Sub(from) + lasts}
 		isEmpty := !slices.ContainsFunc(o.keys, func(g *group) bool { return o.homes[g] == n })
-		o.mayRebalance = o.mayRebalance || isEmpty && o.kind == connectedRooms
+		o.mayRebalance = o.mayRebalance || (isEmpty && o.kind == connectedRooms)
 	}
 	if limit := o.tolerated() + maxFailover; lasts > limit {
 		o.after(limit, func() { o.checkFailedOver(limit) })

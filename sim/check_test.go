@@ -63,7 +63,9 @@ func (c *checker) addBalancer(id core.MemberID) {
 
 func (c *checker) resetBalancer(b *balancer) {
 	r := c.records[b.id]
-	r.epoch, r.wronglyDead, r.wronglyAlive = core.Epoch{}, wrongSince{}, wrongSince{}
+	r.epoch = core.Epoch{}
+	r.wronglyDead = wrongSince{}
+	r.wronglyAlive = wrongSince{}
 	r.offeredAt = 0
 	r.offeredTerm = 0
 	r.alone = b.disk.manifest == nil
@@ -95,7 +97,8 @@ func (c *checker) errorLogged(b *balancer, message, text string) {
 
 // checkManifest checks a manifest that a balancer installs.
 func (c *checker) checkManifest(b *balancer, e control.Event, k control.Keep) {
-	r, m := c.records[b.id], k.Manifest
+	r := c.records[b.id]
+	m := k.Manifest
 	if m.Epoch.Compare(r.epoch) <= 0 {
 		c.fail("%s installs epoch %s after %s, want a later one", b.id, m.Epoch, r.epoch)
 	}
@@ -109,7 +112,8 @@ func (c *checker) checkManifest(b *balancer, e control.Event, k control.Keep) {
 	c.tables[m.Epoch] = text
 	_, offered := e.(control.ManifestReceived) // the predecessor of a received manifest is unknown here
 	if m.Epoch.Leader == b.member.Incarnation && !offered && b.store == nil && b.disk.manifest != nil && m.Epoch.Term > max(b.disk.manifest.Epoch.Term, r.offeredTerm) {
-		voters, reachable := b.disk.manifest.Voters, 0
+		voters := b.disk.manifest.Voters
+		reachable := 0
 		for _, id := range voters {
 			if id == b.id || slices.Contains(b.members, id) || b.mayCastVoteOf(id) {
 				reachable++
@@ -204,7 +208,8 @@ func (b *balancer) awaitsFirstTable(p *core.PoolView) bool {
 
 // movedShare returns the share of the key space whose first home changed although the old home is still listed.
 func (c *checker) movedShare(a, b *core.Table) float64 {
-	n, bits := 0, max(a.SlotBits, b.SlotBits)
+	n := 0
+	bits := max(a.SlotBits, b.SlotBits)
 	left := map[core.NodeID]bool{}
 	for _, o := range c.sim.balancers {
 		for _, id := range o.listed {
@@ -228,7 +233,8 @@ func (c *checker) checkDeaths(b *balancer, was, is *core.PoolView) {
 	var x, y [core.MaxHomes]core.NodeRef
 	for i := range uint64(16) {
 		k := core.KeyHash(i << 60)
-		old, now := is.Table.Homes(was.Liveness, k, x[:0]), is.Table.Homes(is.Liveness, k, y[:0])
+		old := is.Table.Homes(was.Liveness, k, x[:0])
+		now := is.Table.Homes(is.Liveness, k, y[:0])
 		if len(old) > 0 && len(now) > 0 && old[0] != now[0] && !is.Liveness.IsDead(old[0]) && !was.Liveness.IsDead(now[0]) {
 			c.fail("%s moved a key from %s to %s, although only other nodes died or recovered", b.id, is.Nodes[old[0]].ID, is.Nodes[now[0]].ID)
 		}
@@ -247,7 +253,8 @@ func (c *checker) checkVerdicts() {
 	sim := c.sim
 	for _, b := range sim.balancers {
 		if !b.up || b.paused || b.snap == nil {
-			c.records[b.id].wronglyDead, c.records[b.id].wronglyAlive = wrongSince{}, wrongSince{}
+			c.records[b.id].wronglyDead = wrongSince{}
+			c.records[b.id].wronglyAlive = wrongSince{}
 			continue
 		}
 		for i := range b.snap.Pools {
@@ -282,11 +289,11 @@ func (c *checker) checkVerdict(b *balancer, key nodeKey, dead bool) {
 	sim, n := c.sim, c.sim.node(key.node)
 	sure, maybe := false, false // whether b or a peer that reports to it reaches the node
 	for _, o := range sim.balancers {
-		if ok, _ := sim.probe(o, n); !ok || !o.up || o.store != b.store || o != b && !slices.Contains(b.members, o.id) {
+		if ok, _ := sim.probe(o, n); !ok || !o.up || o.store != b.store || (o != b && !slices.Contains(b.members, o.id)) {
 			continue
 		}
 		maybe = true
-		sure = sure || o.ready && !o.paused && sim.connected(b.site, o.site)
+		sure = sure || (o.ready && !o.paused && sim.connected(b.site, o.site))
 	}
 	r := c.records[b.id]
 	if since := r.wronglyDead.update(key, sim.now, dead && sure); since > maxWronglyDead {
@@ -296,7 +303,7 @@ func (c *checker) checkVerdict(b *balancer, key nodeKey, dead bool) {
 	if key.pool == devices {
 		bound += time.Minute // a minority is frozen that long
 	}
-	keepsRooms := n.full || key.pool == devices && b.snap.Pool(devices).ActiveNodes == 0 // no other node could take them
+	keepsRooms := n.full || (key.pool == devices && b.snap.Pool(devices).ActiveNodes == 0) // no other node could take them
 	if since := r.wronglyAlive.update(key, sim.now, !dead && !maybe && !keepsRooms); since > bound {
 		c.fail("%s has considered the unreachable node %v alive for %v, want at most %v", b.id, key, since, bound)
 	}

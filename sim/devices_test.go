@@ -109,7 +109,8 @@ func (f *fleet) dial(b *balancer, d *batch) bool {
 		return false
 	}
 	pick.Release(&a)
-	n, last := f.node(a.ID), b
+	n := f.node(a.ID)
+	last := b
 	d.via = nil
 	if a.Via != nil {
 		d.via = f.balancer(a.Via.Member)
@@ -123,9 +124,14 @@ func (f *fleet) dial(b *balancer, d *batch) bool {
 		return false
 	}
 	f.checkArrival(b, d, n)
-	isNew, flees := d.node == nil, a.Why == core.WhyPanic || a.Node != b.devicePool().Table.Owner(nil, a.Key)
-	d.at, d.node, d.live, d.orphaned, d.sentAway = b, n, a.Live, false, pick.AtHome
-	d.group.scattered = d.group.scattered || flees || isNew && d.group.split()
+	isNew := d.node == nil
+	flees := a.Why == core.WhyPanic || a.Node != b.devicePool().Table.Owner(nil, a.Key)
+	d.at = b
+	d.node = n
+	d.live = a.Live
+	d.orphaned = false
+	d.sentAway = pick.AtHome
+	d.group.scattered = d.group.scattered || flees || (isNew && d.group.split())
 	a.Live.Conns.Add(int64(d.size))
 	n.devices += d.size
 	n.leak = min(n.leak, mostMemory/float64(n.devices))

@@ -187,7 +187,8 @@ func configuration(nodes []core.NodeID, version uint64) *core.Config {
 		p.Settings.MaxTries = 3
 		p.Intent.Policy = core.Policy{Homes: 3, WalkFloor: core.DefaultWalkFloor}
 		if id == devices {
-			p.Intent.Policy.Homes, p.Intent.Policy.Owner = 1, core.Available
+			p.Intent.Policy.Homes = 1
+			p.Intent.Policy.Owner = core.Available
 		}
 		for _, n := range nodes {
 			node := listed(n)

@@ -40,11 +40,13 @@ func (b *balancer) devicePool() *core.PoolView { return &b.snap.Pools[0] }
 
 func (e *engine) add(d *batch) {
 	at, _ := slices.BinarySearchFunc(e.batches, d, func(a, b *batch) int { return cmp.Compare(a.group.key.Hash, b.group.key.Hash) })
-	e.batches, e.stale = slices.Insert(e.batches, at, d), 2
+	e.batches = slices.Insert(e.batches, at, d)
+	e.stale = 2
 }
 
 func (e *engine) remove(d *batch) {
-	e.batches, e.stale = slices.DeleteFunc(e.batches, func(o *batch) bool { return o == d }), 2
+	e.batches = slices.DeleteFunc(e.batches, func(o *batch) bool { return o == d })
+	e.stale = 2
 }
 
 // refOf returns NoNode if the snapshot lacks the node of a batch.
@@ -61,7 +63,8 @@ func (e *engine) refOf(d *batch) core.NodeRef {
 // search closes broken connections, and disconnects strays.
 func (e *engine) search() {
 	if e.searched != e.snap {
-		e.searched, e.stale = e.snap, max(e.stale, 1)
+		e.searched = e.snap
+		e.stale = max(e.stale, 1)
 	}
 	var ended []*batch
 	for _, d := range e.batches {
@@ -73,7 +76,7 @@ func (e *engine) search() {
 			continue
 		}
 		owner, urgency := pick.Stray(e.devicePool(), d.group.key.Hash, e.refOf(d))
-		if urgency == pick.MoveNow || urgency == pick.MovePaced && e.mayMove(d, owner) {
+		if urgency == pick.MoveNow || (urgency == pick.MovePaced && e.mayMove(d, owner)) {
 			d.sentAway, d.sentBy = urgency, e.devicePool().Table.Epoch
 			ended = append(ended, d)
 		}
@@ -96,8 +99,10 @@ func (e *engine) broken(d *batch) bool {
 
 // mayMove reports whether this balancer's part of the move rate admits the batch, and if so reserves it.
 func (e *engine) mayMove(d *batch, to core.NodeRef) bool {
-	p, now := e.devicePool(), e.clock()
-	next, gap := &p.Nodes[to].Live.NextMove, time.Second/time.Duration(p.Pace.Rate)
+	p := e.devicePool()
+	now := e.clock()
+	next := &p.Nodes[to].Live.NextMove
+	gap := time.Second / time.Duration(p.Pace.Rate)
 	if burst := gap * time.Duration(p.Settings.Moves.Rate) / 2; next.Load().Add(-burst) > now {
 		return false
 	}

@@ -46,7 +46,8 @@ func buildWithFaults(t *testing.T, faults []fault) string {
 		overlay(filepath.Join(filepath.Dir(path), "planted.go"),
 			fmt.Sprintf(`package %s; import "os"; var plantedFault = os.Getenv(%q)`, pkg, faultVariable))
 	}
-	list, binary := filepath.Join(dir, "overlay.json"), filepath.Join(dir, "sim.test")
+	list := filepath.Join(dir, "overlay.json")
+	binary := filepath.Join(dir, "sim.test")
 	text, err := json.Marshal(map[string]any{"Replace": replace})
 	if err == nil {
 		err = os.WriteFile(list, text, 0o600)
@@ -67,7 +68,8 @@ func plant(path string, faults []fault) (pkg, planted string, err error) {
 	if err != nil {
 		return "", "", err
 	}
-	source, positions := string(raw), token.NewFileSet()
+	source := string(raw)
+	positions := token.NewFileSet()
 	file, err := parser.ParseFile(positions, path, source, parser.SkipObjectResolution)
 	if err != nil {
 		return "", "", err

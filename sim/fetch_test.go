@@ -32,7 +32,8 @@ func (b *balancer) fetchDue() {
 }
 
 func (b *balancer) fetch(f catchup.Fetch) {
-	ended, life := false, b.life
+	ended := false
+	life := b.life
 	end := func(take func() error) {
 		if !ended {
 			ended = true
@@ -41,7 +42,8 @@ func (b *balancer) fetch(f catchup.Fetch) {
 		}
 	}
 	b.after(requestTimeout, func() { end(func() error { return errNoResponse }) })
-	peer, respond := b.sim.balancer(f.From), b.request(f)
+	peer := b.sim.balancer(f.From)
+	respond := b.request(f)
 	b.callPeer(peer, func() {
 		if take := respond(peer); b.life == life {
 			peer.callPeer(b, func() { b.after(b.fetchDelay, func() { end(take) }) })

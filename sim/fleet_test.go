@@ -138,7 +138,8 @@ func (f *fleet) balancerBooted(b *balancer) {
 		return
 	}
 	agent := core.Member{ID: "agent", Roles: core.Agent, Incarnation: core.Incarnation{1}}
-	b.agents, b.agentsReported = []core.Member{agent}, 0
+	b.agents = []core.Member{agent}
+	b.agentsReported = 0
 	b.every(2*time.Second, time.Second, func() {
 		var reports []core.MemoryReport
 		for _, n := range f.nodes {

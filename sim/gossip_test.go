@@ -37,7 +37,7 @@ type message struct {
 
 // replaces reports whether m is later than o.
 func (m message) replaces(o message) bool {
-	return m.life > o.life || m.life == o.life && m.version > o.version
+	return m.life > o.life || (m.life == o.life && m.version > o.version)
 }
 
 // laterMessage stands for a message of a later Roost version, which this one does not know.
@@ -80,7 +80,7 @@ func (b *balancer) broadcast(body any) {
 
 // receive delivers a message, unless a newer or equal one has already arrived.
 func (b *balancer) receive(at topic, m message) {
-	if was, ok := b.topics[at]; at.from == b.id || ok && !m.replaces(was) {
+	if was, ok := b.topics[at]; at.from == b.id || (ok && !m.replaces(was)) {
 		return
 	}
 	b.topics[at] = m
@@ -127,7 +127,8 @@ func (b *balancer) updateMembers() {
 	if !changed && slices.Equal(ids, b.members) {
 		return
 	}
-	b.members, b.agentsReported = ids, len(b.agents)
+	b.members = ids
+	b.agentsReported = len(b.agents)
 	b.sim.addToDigest(uint64(b.site), uint64(len(ids)))
 	b.step(control.MembersChanged{Members: members})
 }

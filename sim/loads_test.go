@@ -39,7 +39,8 @@ func (sim *simulation) sendLongRequests() {
 
 // sendLoad sends a load report to the reachable peers. It is dropped if it is lost or its receiver is paused.
 func (b *balancer) sendLoad(r control.ReportLoad) {
-	sim, e := b.sim, control.LoadReported{From: b.member.Incarnation, Report: r.Report}
+	sim := b.sim
+	e := control.LoadReported{From: b.member.Incarnation, Report: r.Report}
 	for _, id := range b.members {
 		o := sim.balancer(id)
 		if sim.cut[b.site][o.site] > 0 || sim.loadRnd.Float64() < sim.loss {

@@ -216,7 +216,8 @@ func (o *outages) cutAllBalancers() {
 
 // cutBalancers cuts balancers off from all nodes. A total cut includes their links to peers and the store.
 func (o *outages) cutBalancers(some []*balancer) {
-	lasts, total := o.cutLength(), o.chance(0.3)
+	lasts := o.cutLength()
+	total := o.chance(0.3)
 	o.describe("a cut of %d of %d balancers for %v (total: %v)", len(some), len(o.balancers), lasts, total)
 	var heal func()
 	if total {

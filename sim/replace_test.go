@@ -69,7 +69,8 @@ func (m *machines) running() []*balancer {
 }
 
 func (m *machines) takeUnused(n int) (taken []*balancer) {
-	taken, m.unused = m.unused[:n], m.unused[n:]
+	taken = m.unused[:n]
+	m.unused = m.unused[n:]
 	return taken
 }
 
@@ -130,7 +131,8 @@ func (m *machines) rename() {
 	renamed := m.takeUnused(len(old))
 	for i, b := range renamed {
 		m.logf("%s is renamed to %s", old[i].id, b.id)
-		b.disk, b.formerName = old[i].disk.copy(), old[i].id
+		b.disk = old[i].disk.copy()
+		b.formerName = old[i].id
 	}
 	m.bootAll(renamed)
 }
@@ -158,7 +160,8 @@ func (m *machines) returnBehindPartition() {
 	if m.chance(0.5) {
 		m.scaleIn()
 	}
-	near, far := m.running(), m.stopped[m.rnd.IntN(1+len(m.stopped)/2):]
+	near := m.running()
+	far := m.stopped[m.rnd.IntN(1+len(m.stopped)/2):]
 	var pairs [][2]int
 	for _, a := range near {
 		for _, b := range far {
@@ -177,7 +180,8 @@ func (m *machines) returnBehindPartition() {
 	}
 	for end := m.now.Add(regroupTime); m.now < end && m.check.failure == ""; {
 		m.wait(tickEvery)
-		i, j := slices.IndexFunc(near, (*balancer).routesStrictKeys), slices.IndexFunc(far, (*balancer).routesStrictKeys)
+		i := slices.IndexFunc(near, (*balancer).routesStrictKeys)
+		j := slices.IndexFunc(far, (*balancer).routesStrictKeys)
 		if i >= 0 && j >= 0 {
 			m.check.fail("%s and %s route strict keys on both sides of a partition, want only one side", near[i].id, far[j].id)
 		}
@@ -241,13 +245,13 @@ func (b *balancer) giveUpSeat(patience time.Duration) {
 }
 
 func (b *balancer) condition() control.Condition {
-	return control.Condition{ReadOnly: b.diskFull || b.draining && b.store == nil, Draining: b.draining, StoreFails: b.callFailed || b.writeFailed || b.leaseFailed}
+	return control.Condition{ReadOnly: b.diskFull || (b.draining && b.store == nil), Draining: b.draining, StoreFails: b.callFailed || b.writeFailed || b.leaseFailed}
 }
 
 // mayCastVoteOf reports whether the vote of an unreachable voter may be on b's side: the voter has lent it, or has a new name.
 func (b *balancer) mayCastVoteOf(voter core.MemberID) bool {
 	return slices.ContainsFunc(b.sim.balancers, func(o *balancer) bool {
-		return o.id == voter && o.hasLent || o.formerName == voter && (o == b || slices.Contains(b.members, o.id))
+		return (o.id == voter && o.hasLent) || (o.formerName == voter && (o == b || slices.Contains(b.members, o.id)))
 	})
 }
 

@@ -33,7 +33,8 @@ func (m *machines) takeNewOrStopped(n int) (taken []*balancer) {
 	if n > len(m.stopped) || m.chance(0.7) {
 		return m.takeUnused(n)
 	}
-	taken, m.stopped = slices.Clone(m.stopped[:n]), m.stopped[n:]
+	taken = slices.Clone(m.stopped[:n])
+	m.stopped = m.stopped[n:]
 	return taken
 }
 

@@ -48,7 +48,7 @@ type event struct {
 type queue []event
 
 func (q queue) before(i, j int) bool {
-	return q[i].at < q[j].at || q[i].at == q[j].at && q[i].seq < q[j].seq
+	return q[i].at < q[j].at || (q[i].at == q[j].at && q[i].seq < q[j].seq)
 }
 
 func (q *queue) push(e event) {
@@ -61,8 +61,10 @@ func (q *queue) push(e event) {
 
 func (q *queue) pop() event {
 	h := *q
-	first, n := h[0], len(h)-1
-	h[0], h[n] = h[n], event{}
+	first := h[0]
+	n := len(h) - 1
+	h[0] = h[n]
+	h[n] = event{}
 	h = h[:n]
 	for i := 0; ; {
 		c := 2*i + 1
@@ -155,7 +157,7 @@ type node struct {
 
 // probe returns the result of a health check of n from b.
 func (sim *simulation) probe(b *balancer, n *node) (ok, refused bool) {
-	if !sim.connected(b.site, n.site) || n.up && n.paused {
+	if !sim.connected(b.site, n.site) || (n.up && n.paused) {
 		return false, false
 	}
 	if n.up && n.full {

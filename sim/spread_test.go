@@ -19,7 +19,8 @@ func TestNewTableReachesAllBalancersQuickly(t *testing.T) {
 	}
 	sim := newSimulation(1)
 	sim.setUp(balancers, 10, false, false)
-	sim.loss, sim.fixedLatency = 0.01, 500*time.Microsecond
+	sim.loss = 0.01
+	sim.fixedLatency = 500 * time.Microsecond
 	for _, b := range sim.balancers {
 		sim.after(sim.randomTime(0, time.Second), b.boot)
 	}
@@ -28,7 +29,8 @@ func TestNewTableReachesAllBalancersQuickly(t *testing.T) {
 	for i := range changes {
 		begin := time.Duration(sim.now)
 		sim.drainNode(sim.balancers[i%balancers], functions, "n0", i%2 == 0)
-		served, decided := map[*balancer]time.Duration{}, time.Duration(0)
+		served := map[*balancer]time.Duration{}
+		decided := time.Duration(0)
 		for sim.now < mono.Time(begin+5*time.Second) && len(served) < balancers {
 			sim.runUntil(time.Duration(sim.now) + time.Millisecond/4)
 			for _, b := range sim.balancers {

@@ -135,8 +135,10 @@ func (o *storeOutage) changeNodes() {
 func (o *storeOutage) chooseCluster() {
 	nodes := 3 + o.rnd.IntN(2)
 	o.setUp([]int{1, 2, 3, 3}[o.rnd.IntN(4)], 2*nodes, true, false)
-	o.old, o.fresh = o.nodes[:nodes], o.nodes[nodes:]
-	o.registry, o.version = slices.Clone(o.old), 1
+	o.old = o.nodes[:nodes]
+	o.fresh = o.nodes[nodes:]
+	o.registry = slices.Clone(o.old)
+	o.version = 1
 	for _, b := range o.balancers {
 		b.listed = nil
 	}
@@ -152,7 +154,8 @@ func (o *storeOutage) chooseCluster() {
 			p.Settings.Moves.Grace = 0 // or they would wait for the nodes that were replaced
 		}
 		if o.kind == cachedKeys || o.kind == sessions {
-			p.Intent.Policy.Owner, p.Settings.Moves = core.Shared, core.MoveSettings{}
+			p.Intent.Policy.Owner = core.Shared
+			p.Settings.Moves = core.MoveSettings{}
 		}
 		if o.kind == sessions {
 			p.Settings.Keeps = core.KeepsSessions
@@ -197,7 +200,8 @@ func (o *storeOutage) breakStore() (repair func()) {
 	}
 	return func() {
 		o.logf("the store works again")
-		s.down, s.full = false, false
+		s.down = false
+		s.full = false
 	}
 }
 
@@ -224,7 +228,8 @@ func (o *storeOutage) toggle(nodes ...*node) {
 
 // restartBalancer stops or crashes a balancer at about the time of the next step, and returns how long the recovery may take.
 func (o *storeOutage) restartBalancer() time.Duration {
-	b, away := o.mostlyLeader(), o.scriptTime(0, 10*time.Second)
+	b := o.mostlyLeader()
+	away := o.scriptTime(0, 10*time.Second)
 	isGraceful := o.script.IntN(2) == 0
 	o.after(o.scriptTime(0, 400*time.Millisecond), func() {
 		b.end(isGraceful)

@@ -37,11 +37,13 @@ const (
 
 // callStore runs do in the store, and then calls then with whether a response arrived in time.
 func (b *balancer) callStore(do func(), then func(ok bool)) {
-	s, sim := b.store, b.sim
+	s := b.store
+	sim := b.sim
 	answered := false
 	b.after(storeTimeout, func() {
 		if !answered {
-			answered, b.callFailed = true, true
+			answered = true
+			b.callFailed = true
 			then(false)
 		}
 	})
@@ -55,7 +57,8 @@ func (b *balancer) callStore(do func(), then func(ok bool)) {
 		}
 		b.after(sim.latency(), func() {
 			if !answered {
-				answered, b.callFailed = true, false
+				answered = true
+				b.callFailed = false
 				then(true)
 			}
 		})
@@ -64,7 +67,8 @@ func (b *balancer) callStore(do func(), then func(ok bool)) {
 
 // renewLease acquires or renews the lease.
 func (b *balancer) renewLease() {
-	s, sent := b.store, b.sim.now
+	s := b.store
+	sent := b.sim.now
 	var got store.Lease
 	var err error
 	var epoch core.Epoch
@@ -76,7 +80,8 @@ func (b *balancer) renewLease() {
 		}
 		if err == nil {
 			changed := got != s.lease
-			s.lease, s.until = got, b.sim.now.Add(leaseFor)
+			s.lease = got
+			s.until = b.sim.now.Add(leaseFor)
 			if late := s.lateWrite; late != nil && changed {
 				s.lateWrite = nil
 				late()
@@ -185,7 +190,8 @@ func (b *balancer) propose(p control.Propose) {
 		}
 		b.sim.logf("%s: epoch %s is not written: %v", b.id, p.Manifest.Epoch, err)
 		if !ok || err == errStoreDown {
-			b.writeFailed, b.reportedFault = true, true
+			b.writeFailed = true
+			b.reportedFault = true
 			b.step(control.ProposalUnconfirmed{Epoch: p.Manifest.Epoch})
 			return
 		}
@@ -225,7 +231,11 @@ func (s *sharedStore) backup() func() {
 	}
 	return func() {
 		s.sim.logf("the store is restored")
-		s.lease, s.until, s.manifest, s.tables, s.edits = was.lease, was.until, was.manifest, was.tables, was.edits
+		s.lease = was.lease
+		s.until = was.until
+		s.manifest = was.manifest
+		s.tables = was.tables
+		s.edits = was.edits
 		s.maxWritten = 0
 		s.sim.check.storeRestored = true
 		s.sim.check.excuseChanges(nil)

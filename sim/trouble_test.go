@@ -286,10 +286,14 @@ func (sim *simulation) isolateNode(n *node) func() {
 }
 
 func (sim *simulation) loseMessages() func() {
-	loss, slow := sim.loss, sim.extraLatency
+	loss := sim.loss
+	slow := sim.extraLatency
 	sim.loss, sim.extraLatency = 0.3, sim.randomTime(0, 200*time.Millisecond)
 	sim.logf("messages are lost, and late by %v", sim.extraLatency)
-	return func() { sim.loss, sim.extraLatency = loss, slow }
+	return func() {
+		sim.loss = loss
+		sim.extraLatency = slow
+	}
 }
 
 func (sim *simulation) storeFails() func() {
@@ -319,7 +323,8 @@ const pinnedKeys = 3
 
 // operate makes an operator's change on a random balancer. At most two nodes are drained, and at most two added.
 func (sim *simulation) operate() func() {
-	b, pool := sim.someBalancer(), sim.pools()[sim.rnd.IntN(len(sim.pools()))]
+	b := sim.someBalancer()
+	pool := sim.pools()[sim.rnd.IntN(len(sim.pools()))]
 	switch sim.rnd.IntN(4) {
 	case 0, 1:
 		n := sim.nodes[sim.rnd.IntN(2)]

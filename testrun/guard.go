@@ -42,7 +42,9 @@ func supervise(args []string, isolate bool, grace time.Duration) (code int, err 
 		return 0, fmt.Errorf("adopt orphans: %w", err)
 	}
 	cmd := exec.Command(args[0], args[1:]...)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
+	cmd.Stdin = os.Stdin
+	cmd.Stdout = os.Stdout
+	cmd.Stderr = os.Stderr
 	if isolate {
 		runtime.LockOSThread() // the namespace belongs to this thread, and the child inherits it
 		if err := newNetwork(); err != nil {
@@ -57,7 +59,8 @@ func supervise(args []string, isolate bool, grace time.Duration) (code int, err 
 	if err := cmd.Start(); err != nil {
 		return 0, err
 	}
-	ended, childless := make(chan int, 1), make(chan struct{})
+	ended := make(chan int, 1)
+	childless := make(chan struct{})
 	var reaper sync.WaitGroup
 	defer reaper.Wait()
 	reaper.Go(func() {

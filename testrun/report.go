@@ -48,7 +48,7 @@ func (r *report) follow(cmd *exec.Cmd) error {
 		return err
 	}
 	failed, readErr := r.read(events)
-	if err := cmd.Wait(); err != nil && !failed || readErr != nil {
+	if err := cmd.Wait(); (err != nil && !failed) || readErr != nil {
 		return fmt.Errorf("%s: %w\n%s", cmd, errors.Join(err, readErr), &stderr)
 	}
 	return nil

@@ -99,7 +99,8 @@ func (r *runner) long(ctx context.Context) error {
 			return err
 		}
 		if long = r.chosen(long); len(long) > 0 {
-			dirs, tests = append(dirs, dir), append(tests, long...)
+			dirs = append(dirs, dir)
+			tests = append(tests, long...)
 		}
 	}
 	if len(dirs) > 0 {
@@ -164,7 +165,8 @@ func (r *runner) shards(ctx context.Context, l lane) error {
 
 // each calls f for all names in order, at most jobs at a time, and returns the first error.
 func each(names []string, jobs int, f func(string) error) error {
-	queue, errs := make(chan string, len(names)), make(chan error, jobs)
+	queue := make(chan string, len(names))
+	errs := make(chan error, jobs)
 	for _, name := range names {
 		queue <- name
 	}

@@ -138,7 +138,8 @@ func (d device) subscribe(w io.Writer, r *bufio.Reader) (broker int, err error) 
 	}
 	// Unsubscribe from the shared topic immediately. Mosquitto scans a topic's subscribers for each
 	// new subscriber, which would take quadratic time.
-	topic, qos := stringField(brokerTopic), []byte{0}
+	topic := stringField(brokerTopic)
+	qos := []byte{0}
 	if _, err := w.Write(slices.Concat(
 		packet(typeSubscribe, uint16Field(1), stringField(d.name+"/commands"), qos, topic, qos),
 		packet(typeUnsubscribe, uint16Field(2), topic))); err != nil {

@@ -61,7 +61,8 @@ func TestReportFailsOnFasterThanLinearGrowth(t *testing.T) {
 		"kill: gossip":            func(_, large *result) { large.Kill.Gossip += 1000 },
 		"too small to compare":    func(small, _ *result) { small.RSS = -1 },
 	} {
-		small, large := linear(10), linear(100)
+		small := linear(10)
+		large := linear(100)
 		change(&small, &large)
 		if err := report(io.Discard, []result{small, large}); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("report = %v, want an error with %q", err, want)

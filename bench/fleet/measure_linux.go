@@ -40,7 +40,8 @@ func measure(ctx context.Context, spec runSpec) (r result, err error) {
 		return r, err
 	}
 
-	r.Devices, r.Groups = c.Devices, c.Devices/c.GroupSize
+	r.Devices = c.Devices
+	r.Groups = c.Devices / c.GroupSize
 	if _, err := c.step(ctx, "connect", c.startClients, func(placement) error { return nil }); err != nil {
 		return r, err
 	}
@@ -52,9 +53,12 @@ func measure(ctx context.Context, spec runSpec) (r result, err error) {
 	if err != nil {
 		return r, err
 	}
-	r.RSS, r.Slab = rest.rss-idle.rss, rest.slab-idle.slab
+	r.RSS = rest.rss - idle.rss
+	r.Slab = rest.slab - idle.slab
 
-	joined, drained, killed := c.Layout.Brokers+1, 1, 2
+	joined := c.Layout.Brokers + 1
+	drained := 1
+	killed := 2
 	nodes := func(args ...string) func() error {
 		return func() error {
 			_, err := c.output(ctx, c.Roost, append([]string{"nodes", "--socket", c.balancers[0].name + ".sock"}, args...)...)

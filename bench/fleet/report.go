@@ -81,7 +81,8 @@ func report(out io.Writer, results []result) error {
 			fmt.Fprintf(table, "\t%9.*f", small.decimals, r.figures()[i].value)
 		}
 		if len(results) > 1 && small.growth != unchecked {
-			large, limit := last.figures()[i], limits[small.growth]
+			large := last.figures()[i]
+			limit := limits[small.growth]
 			ratio := large.value / small.value
 			fmt.Fprintf(table, "\tratio %.2f, limit %.3g", ratio, limit)
 			if small.value <= 0 {

@@ -25,12 +25,15 @@ func readKeys(r io.Reader, o *options) (*scene, error) {
 	if err != nil {
 		return nil, err
 	}
-	rnd, at, gap := traceRand(), 0.0, sc.length/float64(len(sc.arrivals))
+	rnd := traceRand()
+	at := 0.0
+	gap := sc.length / float64(len(sc.arrivals))
 	for i := range sc.arrivals {
 		at += rnd.ExpFloat64() * gap
 		sc.arrivals[i].at = at
 	}
-	busy, objects := o.number("busy", 0.6, 0.01, 1), int(o.number("mem", 0.25, 0.001, 100)*float64(sc.keys))
+	busy := o.number("busy", 0.6, 0.01, 1)
+	objects := int(o.number("mem", 0.25, 0.001, 100) * float64(sc.keys))
 	sc.newModel = func(p *player) model { return newCaches(p, objects, busy*gap*float64(workersPerCache*p.nodes)) }
 	return sc, nil
 }
@@ -93,10 +96,13 @@ func (l *lru) use(id int) {
 	default:
 		at = l.entries[0].prev
 		delete(l.places, l.entries[at].id)
-		l.entries[at].id, l.places[id] = id, at
+		l.entries[at].id = id
+		l.places[id] = at
 	}
 	e := l.entries
 	e[e[at].prev].next, e[e[at].next].prev = e[at].next, e[at].prev
-	e[at].prev, e[at].next = 0, e[0].next
-	e[e[0].next].prev, e[0].next = at, at
+	e[at].prev = 0
+	e[at].next = e[0].next
+	e[e[0].next].prev = at
+	e[0].next = at
 }

@@ -59,7 +59,9 @@ func readChats(r io.Reader, o *options) (*scene, error) {
 		return nil, err
 	}
 	sc := &scene{nodes: 8, missName: "prefilled"}
-	speed, jitter, rnd := o.number("speed", 1, 0.1, 100), o.number("jitter", 0, 0, 60), traceRand()
+	speed := o.number("speed", 1, 0.1, 100)
+	jitter := o.number("jitter", 0, 0, 60)
+	rnd := traceRand()
 	prefix := int(o.number("prefix", 0, 0, 1000))
 	for _, t := range turns {
 		key := t.conversation
@@ -67,7 +69,8 @@ func readChats(r io.Reader, o *options) (*scene, error) {
 			key = t.blocks[min(prefix, len(t.blocks))-1]
 		}
 		sc.arrivals = append(sc.arrivals, arrival{at: (t.time + rnd.Float64()*jitter) / speed, key: key, turn: t})
-		sc.keys, sc.length = max(sc.keys, key+1), max(sc.length, t.time/speed)
+		sc.keys = max(sc.keys, key+1)
+		sc.length = max(sc.length, t.time/speed)
 	}
 	sc.sortArrivals()
 	sc.warmUp = sc.length / 6
@@ -87,9 +90,11 @@ func readAgents(r io.Reader, o *options) (*scene, error) {
 	}
 	conversations := repeat(turns, 3) // the trace is too short for two hours
 	sc := &scene{keys: len(conversations), nodes: 8, warmUp: 1200, length: 7200, missName: "prefilled"}
-	seats, tokens := int(o.number("seats", 12, 1, 1000)), cacheTokens(o)
+	seats := int(o.number("seats", 12, 1, 1000))
+	tokens := cacheTokens(o)
 	sc.newModel = func(p *player) model {
-		order, started := p.rnd.Perm(len(conversations)), 0
+		order := p.rnd.Perm(len(conversations))
+		started := 0
 		var next func(at float64, key int, rest []*turn)
 		next = func(at float64, key int, rest []*turn) {
 			if len(rest) == 0 {
@@ -112,7 +117,8 @@ func readAgents(r io.Reader, o *options) (*scene, error) {
 // repeat groups turns by conversation and makes the given number of copies. Each copy has its own
 // blocks, except for blocks shared between conversations.
 func repeat(turns []*turn, times int) (conversations [][]*turn) {
-	owner, shared := map[int]int{}, map[int]bool{}
+	owner := map[int]int{}
+	shared := map[int]bool{}
 	for _, t := range turns {
 		for _, id := range t.blocks {
 			if first, ok := owner[id]; !ok {
@@ -133,7 +139,8 @@ func repeat(turns []*turn, times int) (conversations [][]*turn) {
 				}
 			}
 			if _, ok := places[t.conversation]; !ok {
-				places[t.conversation], conversations = len(conversations), append(conversations, nil)
+				places[t.conversation] = len(conversations)
+				conversations = append(conversations, nil)
 			}
 			at := places[t.conversation]
 			conversations[at] = append(conversations[at], &c)

@@ -79,7 +79,8 @@ func generateTraces() map[string]string {
 		}
 	}
 	for c := range 800 {
-		at, blocks := rnd.IntN(900_000), 2+rnd.IntN(40)
+		at := rnd.IntN(900_000)
+		blocks := 2 + rnd.IntN(40)
 		for range 1 + rnd.IntN(5) {
 			fmt.Fprintf(&chats, "%d %d %d %d 0,%d-%d\n", c, at, blocks*blockTokens, 100+rnd.IntN(400), 100*c+1, 100*c+blocks-1)
 			at += 10_000 + rnd.IntN(60_000)
@@ -91,7 +92,8 @@ func generateTraces() map[string]string {
 
 // generatedFigures plays each model with the rules that docs/benchmarks.md compares on it.
 func generatedFigures(t *testing.T) figures {
-	f, dir := figures{}, writeTraces(t, generateTraces())
+	f := figures{}
+	dir := writeTraces(t, generateTraces())
 	for spec, rules := range map[string][]string{
 		generatedFunctions:                         {"roost", "haproxy"},
 		generatedFunctions + ":burst=2:minutes=14": {"roost"}, // reaches the load limits
@@ -144,7 +146,8 @@ func TestPublishedFiguresAreReproduced(t *testing.T) {
 	if *record && os.Getenv("ROOST_TRACES") == "" {
 		t.Fatal("-record needs $ROOST_TRACES")
 	}
-	dir, got := publicTraces(t), figures{}
+	dir := publicTraces(t)
+	got := figures{}
 	for _, s := range publishedScenes() {
 		got.measure(t, dir, s.spec, 1, s.seeds, s.rule)
 		got.measure(t, dir, s.spec, 3, s.seeds, s.rule)

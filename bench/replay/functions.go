@@ -65,7 +65,8 @@ func functionScene(all []function, o *options) (*scene, error) {
 	rnd := traceRand()
 	var cores, memory float64 // average use; memory includes one container per called function
 	for key, f := range all {
-		timer, before := rnd.Float64()*60, len(sc.arrivals)
+		timer := rnd.Float64() * 60
+		before := len(sc.arrivals)
 		for minute, calls := range f.calls[from : from+minutes] {
 			if len(sc.arrivals)+calls > maxRequests {
 				return nil, fmt.Errorf("more than %d calls; play fewer minutes", maxRequests)
@@ -78,7 +79,8 @@ func functionScene(all []function, o *options) (*scene, error) {
 				}
 				d := f.duration(rnd.Float64())
 				sc.arrivals = append(sc.arrivals, arrival{at: float64(60*minute) + at, key: key, duration: d})
-				cores, memory = cores+d/sc.length, memory+d/sc.length*float64(f.memory)
+				cores = cores + d/sc.length
+				memory = memory + d/sc.length*float64(f.memory)
 			}
 		}
 		if len(sc.arrivals) > before {
@@ -86,7 +88,8 @@ func functionScene(all []function, o *options) (*scene, error) {
 		}
 	}
 	sc.sortArrivals()
-	cores, memory = cores/o.number("busy", 0.6, 0.01, 1), memory*o.number("mem", 1.5, 0.01, 100)
+	cores = cores / o.number("busy", 0.6, 0.01, 1)
+	memory = memory * o.number("mem", 1.5, 0.01, 100)
 	sc.newModel = func(p *player) model {
 		nodes := make(functionNodes, p.nodes)
 		for i := range nodes {
@@ -135,7 +138,8 @@ func (n *functionNode) admit(r *request) bool {
 	if idle := n.idleOf[r.key]; len(idle) > 0 {
 		n.idle.Remove(idle[len(idle)-1])
 		n.idleOf[r.key] = idle[:len(idle)-1]
-		n.idleMem, n.busyMem = n.idleMem-need, n.busyMem+need
+		n.idleMem = n.idleMem - need
+		n.busyMem = n.busyMem + need
 		n.countMisses(r, 0, 1)
 		run()
 		return true
@@ -160,7 +164,8 @@ func (n *functionNode) evictOldest() {
 // release finishes a call and keeps its container idle.
 func (n *functionNode) release(r *request) {
 	memory := n.functions[r.key].memory
-	n.idleMem, n.busyMem = n.idleMem+memory, n.busyMem-memory
+	n.idleMem = n.idleMem + memory
+	n.busyMem = n.busyMem - memory
 	n.idleOf[r.key] = append(n.idleOf[r.key], n.idle.PushBack(idleContainer{r.key, n.now}))
 	n.finish(r, n.now-r.at-r.duration)
 	for len(n.waiting) > 0 && n.admit(n.waiting[0]) {

@@ -41,7 +41,8 @@ func generateFunctions() []function {
 // reports.
 func generateAPI(o *options) *scene {
 	sc := &scene{keys: 1000, nodes: 16, warmUp: 60, length: 120, missName: "misses"}
-	rate, duration := o.number("rate", 3000, 1, 100_000), o.number("duration", 0.1, 0.0001, 60)
+	rate := o.number("rate", 3000, 1, 100_000)
+	duration := o.number("duration", 0.1, 0.0001, 60)
 	rnd := traceRand()
 	for at := 0.0; at < sc.length; at += rnd.ExpFloat64() / rate {
 		key := rnd.IntN(sc.keys)
@@ -71,7 +72,8 @@ type apiNode struct {
 }
 
 func (nodes apiNodes) start(r *request) {
-	n, miss := nodes[r.node], 1
+	n := nodes[r.node]
+	miss := 1
 	if n.cache.has(r.key) {
 		miss = 0
 	}

@@ -55,7 +55,8 @@ func splitMix(x uint64) uint64 {
 }
 
 func (h *haproxy) begin(r *request) int {
-	inFlight, n := h.inFlight[r.balancer], h.serving()
+	inFlight := h.inFlight[r.balancer]
+	n := h.serving()
 	places := ((h.totals[r.balancer]+1)*h.factor + 99) / 100
 	for at := h.first[r.key]; ; at++ {
 		node := h.ring[at%len(h.ring)].node

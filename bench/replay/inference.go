@@ -55,7 +55,8 @@ func (nodes inference) start(r *request) {
 
 func (n *inferenceNode) nextStep() {
 	n.endStep()
-	tokens, steps := n.prefill(), 1
+	tokens := n.prefill()
+	steps := 1
 	if tokens == 0 {
 		if len(n.decoding) == 0 {
 			n.running = false
@@ -95,7 +96,8 @@ func (n *inferenceNode) prefill() (tokens int) {
 		tokens += part
 		p.uncached -= part
 		if p.uncached == 0 {
-			n.prefilled, n.waiting = append(n.prefilled, p), n.waiting[1:]
+			n.prefilled = append(n.prefilled, p)
+			n.waiting = n.waiting[1:]
 		}
 	}
 	return tokens

@@ -76,7 +76,8 @@ func run(args []string, out io.Writer) error {
 
 // average plays a scene concurrently with the seeds 1 to n, and returns the mean result.
 func average(sc *scene, r rule, balancers, n int) (mean result, err error) {
-	results, errs := make([]result, n), make([]error, n)
+	results := make([]result, n)
+	errs := make([]error, n)
 	var wg sync.WaitGroup
 	running := make(chan struct{}, 4) // bounds memory
 	for i := range n {

@@ -52,7 +52,7 @@ func (o *options) toggle(key string, fallback bool) bool {
 	if set && text != "on" && text != "off" {
 		o.err = fmt.Errorf("option %s=%s: want on or off", key, text)
 	}
-	return text == "on" || !set && fallback
+	return text == "on" || (!set && fallback)
 }
 
 // check reports an option that was invalid, or that was never read.

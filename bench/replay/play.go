@@ -86,7 +86,8 @@ func play(sc *scene, r rule, balancers int, seed uint64) (result, error) {
 	for arrivals := sc.arrivals; len(arrivals) > 0 || len(p.events) > 0; {
 		if len(arrivals) > 0 && (len(p.events) == 0 || arrivals[0].at < p.events[0].at) {
 			a := arrivals[0]
-			p.now, arrivals = a.at, arrivals[1:]
+			p.now = a.at
+			arrivals = arrivals[1:]
 			p.send(&request{key: a.key, duration: a.duration, turn: a.turn})
 			continue
 		}
@@ -126,7 +127,8 @@ func (p *player) serving() int {
 
 // send gives a request to a random balancer.
 func (p *player) send(r *request) {
-	r.at, r.balancer = p.now, p.rnd.IntN(p.balancers)
+	r.at = p.now
+	r.balancer = p.rnd.IntN(p.balancers)
 	if !p.start(r) {
 		p.enqueue(r)
 	}
@@ -140,7 +142,8 @@ func (p *player) start(r *request) bool {
 	}
 	r.began = p.now
 	p.meter.add(r.node, 1, p.now)
-	p.nodesOfKeys[[2]int{r.key, r.node}], p.keysSeen[r.key] = true, true
+	p.nodesOfKeys[[2]int{r.key, r.node}] = true
+	p.keysSeen[r.key] = true
 	p.model.start(r)
 	return true
 }
@@ -148,7 +151,8 @@ func (p *player) start(r *request) bool {
 // countMisses records how many of a request's containers, objects or tokens were cache misses.
 func (p *player) countMisses(r *request, missed, of int) {
 	if r.at >= p.warmUp {
-		p.missed, p.total = p.missed+float64(missed), p.total+float64(of)
+		p.missed = p.missed + float64(missed)
+		p.total = p.total + float64(of)
 	}
 }
 

@@ -127,7 +127,8 @@ func TestAllTracesArePlayedDespiteBOMAndCRLF(t *testing.T) {
 		}
 		return out.String()
 	}
-	clean, saved := output(sampleTraces()), sampleTraces()
+	clean := output(sampleTraces())
+	saved := sampleTraces()
 	if n := strings.Count(clean, "\nroost "); n != 4 {
 		t.Errorf("the output has %d results, want 4:\n%s", n, clean)
 	}
@@ -172,7 +173,7 @@ func FuzzTrace(f *testing.F) {
 			return
 		}
 		for i, a := range sc.arrivals {
-			if a.key < 0 || a.key >= sc.keys || !(a.at >= 0) || i > 0 && a.at < sc.arrivals[i-1].at {
+			if a.key < 0 || a.key >= sc.keys || !(a.at >= 0) || (i > 0 && a.at < sc.arrivals[i-1].at) {
 				t.Fatalf("request %d = %+v, want a key below %d and a nonnegative time that is not before the previous one", i, a, sc.keys)
 			}
 		}

@@ -117,7 +117,7 @@ func (c *roostCluster) tick(from *member) {
 }
 
 func (c *roostCluster) arrives() bool {
-	return c.settings.loss == 0 || c.settings.loss < 1 && c.rnd.Float64() >= c.settings.loss
+	return c.settings.loss == 0 || (c.settings.loss < 1 && c.rnd.Float64() >= c.settings.loss)
 }
 
 func (c *roostCluster) startSharing() {

@@ -16,7 +16,8 @@ type router struct {
 var errNoModels = errors.New("the rule needs a trace of conversations")
 
 func (c *router) begin(r *request) int {
-	scores, best := c.scores(r), -1
+	scores := c.scores(r)
+	best := -1
 	for _, node := range c.rnd.Perm(len(scores)) { // ties are broken at random
 		if node < c.serving() && (best < 0 || scores[node] > scores[best]) {
 			best = node
@@ -72,11 +73,13 @@ func newLLMD(p *player, _ uint64) (cluster, error) {
 	scores := func(r *request) []float64 {
 		queues := make([]float64, len(nodes))
 		for i, n := range nodes {
-			if queues[i] = float64(len(n.waiting)); len(n.waiting) > 0 && n.waiting[0].uncached > 0 {
+			queues[i] = float64(len(n.waiting))
+			if len(n.waiting) > 0 && n.waiting[0].uncached > 0 {
 				queues[i]-- // the first is already running
 			}
 		}
-		shortest, longest := slices.Min(queues), slices.Max(queues)
+		shortest := slices.Min(queues)
+		longest := slices.Max(queues)
 		scores := make([]float64, len(nodes))
 		for i, n := range nodes {
 			prefix := float64(cachedBlocks(sent[r.balancer][i], r.turn)) / float64(len(r.turn.blocks))

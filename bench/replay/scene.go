@@ -144,7 +144,8 @@ func readTrace(path string, o *options) (*scene, error) {
 func readLines(r io.Reader, fields int, parse func([]string) error) error {
 	s := bufio.NewScanner(r)
 	s.Buffer(nil, maxLine)
-	line, empty := 1, true
+	line := 1
+	empty := true
 	for ; s.Scan(); line++ {
 		f := strings.Fields(strings.TrimPrefix(s.Text(), "\ufeff"))
 		switch {

@@ -79,7 +79,8 @@ func Source(t testing.TB, number string) (dir string) {
 	if commit == "" {
 		t.Fatalf("there is no release %q", number)
 	}
-	root, dir := checkout(t, commit), t.TempDir()
+	root := checkout(t, commit)
+	dir = t.TempDir()
 	archive := filepath.Join(t.TempDir(), "source.tar")
 	run(t, root, "git", "archive", "-o", archive, commit)
 	run(t, dir, "tar", "-xf", archive)

@@ -127,7 +127,8 @@ func startNodes(n int) (list string, stop func(), err error) {
 			return "", nil, err
 		}
 		s := &http.Server{Handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, name) }), ReadHeaderTimeout: callTime}
-		servers, all = append(servers, s), append(all, name+"="+ln.Addr().String())
+		servers = append(servers, s)
+		all = append(all, name+"="+ln.Addr().String())
 		ended.Go(func() { s.Serve(ln) })
 	}
 	return strings.Join(all, ","), stop, nil
@@ -192,7 +193,8 @@ func (s *show) play(ctx context.Context) error {
 		return err
 	}
 	at := max(0, slices.IndexFunc(s.balancers, func(b *balancer) bool { return b.name == view.Leader }))
-	first, rest := s.balancers[at], slices.Delete(slices.Clone(s.balancers), at, at+1)
+	first := s.balancers[at]
+	rest := slices.Delete(slices.Clone(s.balancers), at, at+1)
 	fmt.Fprintf(s.out, "\n$ kill -9 %d    # %s, which leads; all the while the others are asked\n", first.cmd.Process.Pid, first.name)
 	asking, stop := context.WithCancel(ctx)
 	asked := make(chan [2]int, 1)
@@ -229,7 +231,8 @@ func (s *show) start(b *balancer) error {
 	}
 	defer log.Close() // the child has its own descriptor
 	b.cmd = exec.Command(filepath.Join(s.dir, "roost"), b.args...)
-	b.cmd.Dir, b.cmd.Stderr = s.dir, log
+	b.cmd.Dir = s.dir
+	b.cmd.Stderr = log
 	// Keep Ctrl-C from reaching the balancer, where our SIGTERM would be a second signal and abort
 	// requests.
 	b.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
@@ -264,7 +267,8 @@ func (s *show) end() error {
 func (s *show) roost(ctx context.Context, args ...string) ([]byte, error) {
 	cmd := exec.CommandContext(ctx, filepath.Join(s.dir, "roost"), args...)
 	var errs bytes.Buffer
-	cmd.Dir, cmd.Stderr = s.dir, &errs
+	cmd.Dir = s.dir
+	cmd.Stderr = &errs
 	text, err := cmd.Output()
 	if err != nil {
 		return nil, fmt.Errorf("roost %s: %w\n%s", args[0], err, errs.String())

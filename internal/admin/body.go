@@ -116,7 +116,8 @@ func checkNames(text []byte) error {
 			if open[in].names[name] {
 				return fmt.Errorf("duplicate property %q in an object", name)
 			}
-			open[in].names[name], open[in].value = true, true
+			open[in].names[name] = true
+			open[in].value = true
 			continue
 		case in >= 0:
 			open[in].value = false
@@ -166,7 +167,8 @@ func emptyLists(v reflect.Value) {
 		}
 	case reflect.Struct:
 		for i := range v.NumField() {
-			t, f := v.Type().Field(i), v.Field(i)
+			t := v.Type().Field(i)
+			f := v.Field(i)
 			left := f.IsZero() && strings.Contains(t.Tag.Get("json"), ",omitempty")
 			if t.IsExported() && !left {
 				emptyLists(f)

@@ -51,7 +51,8 @@ func certificateFiles(listeners []core.ListenerStatus) (files []api.CertificateF
 	for i := range listeners {
 		for _, c := range listeners[i].Certificates {
 			if _, ok := places[c.File]; !ok {
-				places[c.File], files = len(files), append(files, api.CertificateFile{CertStatus: c})
+				places[c.File] = len(files)
+				files = append(files, api.CertificateFile{CertStatus: c})
 			}
 			if f := &files[places[c.File]]; !slices.Contains(f.Listeners, listeners[i].Name) {
 				f.Listeners = append(f.Listeners, listeners[i].Name)

@@ -135,7 +135,7 @@ func (s *Server) preview(ctx context.Context, c core.Change, rev *uint64, etag s
 	if err != nil {
 		return shown, err
 	}
-	if rev != nil && *rev != shown.Revision || etag != "" && etag != shown.Preview.ETag {
+	if (rev != nil && *rev != shown.Revision) || (etag != "" && etag != shown.Preview.ETag) {
 		return shown, &core.ChangeError{Code: core.CodeRevisionChanged, Text: "If-Match does not match, because the state has changed; fetch the current state and retry"}
 	}
 	if login, _ := ctx.Value(sessionKey{}).(*session); login != nil { // keys may be secrets, such as cookies
@@ -160,7 +160,7 @@ func (m ChangeParams) condition() (*uint64, string, error) {
 	inner, closed := strings.CutSuffix(inner, `"`)
 	inner, digest, shown := strings.Cut(inner, "-")
 	rev, err := strconv.ParseUint(inner, 10, 64)
-	if err != nil || !opened || !closed || shown && (digest == "" || strings.Trim(digest, "0123456789abcdef") != "") {
+	if err != nil || !opened || !closed || (shown && (digest == "" || strings.Trim(digest, "0123456789abcdef") != "")) {
 		return nil, "", refuse(http.StatusBadRequest, api.CodeBadRequest, `If-Match must be one ETag in quotes, as in "42", or the etag of a preview, not %s`, text)
 	}
 	if shown {
@@ -176,7 +176,7 @@ func (s *Server) newNode(n api.Node) (core.Node, error) {
 	if n.Name != "" {
 		text = n.Name + "=" + n.Address
 	}
-	if strings.ContainsAny(n.Address, "=*") && !strings.HasPrefix(n.Address, "unix:") || strings.Contains(n.Name, "=") {
+	if (strings.ContainsAny(n.Address, "=*") && !strings.HasPrefix(n.Address, "unix:")) || strings.Contains(n.Name, "=") {
 		return core.Node{}, refuse(http.StatusUnprocessableEntity, api.CodeInvalid,
 			"%s: name, address and weight must be given in separate fields", strconv.Quote(text))
 	}
@@ -187,7 +187,10 @@ func (s *Server) newNode(n api.Node) (core.Node, error) {
 	if n.Name != "" && made.ID != core.NodeID(n.Name) {
 		return core.Node{}, refuse(http.StatusUnprocessableEntity, api.CodeInvalid, "%s is not a valid node name", strconv.Quote(n.Name))
 	}
-	made.Zone, made.Weight, made.Ports, made.Public = n.Zone, core.WeightOne, n.Ports, n.Public
+	made.Zone = n.Zone
+	made.Weight = core.WeightOne
+	made.Ports = n.Ports
+	made.Public = n.Public
 	if n.Weight != 0 {
 		made.Weight = thousandths(n.Weight)
 	}

@@ -178,7 +178,8 @@ func subObject(in map[string]any, name string) map[string]any {
 func prune(in map[string]any) {
 	for name, v := range in {
 		if inner, ok := v.(map[string]any); ok {
-			if prune(inner); len(inner) == 0 {
+			prune(inner)
+			if len(inner) == 0 {
 				delete(in, name)
 			}
 		}

@@ -55,7 +55,8 @@ func (f *fake) change(_ context.Context, c core.Change, rev *uint64) (api.Change
 func parse(text string) (core.Node, error) {
 	n := core.Node{Weight: core.WeightOne}
 	if name, rest, ok := strings.Cut(text, "="); ok && !strings.ContainsAny(name, ":/[") {
-		n.ID, text = core.NodeID(name), rest
+		n.ID = core.NodeID(name)
+		text = rest
 	}
 	if _, err := netip.ParseAddrPort(text); err != nil && !strings.HasPrefix(text, "unix:/") {
 		return n, fmt.Errorf("read node %q: it has no port", text)
@@ -200,7 +201,8 @@ func socket(t *testing.T) net.Listener {
 // roundTrip sends r to a TCP address or a unix socket path, and returns the response.
 func roundTrip(t *testing.T, address string, r *http.Request) (status int, header http.Header, body string) {
 	t.Helper()
-	r.URL.Scheme, r.URL.Host = "http", address
+	r.URL.Scheme = "http"
+	r.URL.Host = address
 	transport := &http.Transport{DisableKeepAlives: true, ExpectContinueTimeout: 20 * time.Second}
 	if strings.HasPrefix(address, "/") {
 		r.URL.Host = "localhost"

@@ -31,14 +31,15 @@ func FuzzRequest(f *testing.F) {
 		if err != nil {
 			t.Skip() // net/http refuses it
 		}
-		r.Body, r.ContentLength = io.NopCloser(strings.NewReader(body)), int64(len(body))
+		r.Body = io.NopCloser(strings.NewReader(body))
+		r.ContentLength = int64(len(body))
 		if r.URL.Path == "/api/v1/events" {
 			r.URL.RawQuery = "follow=false" // or it would not end
 		}
 		w := httptest.NewRecorder()
 		s.handle(w, r, connInfo{socket: true})
 		switch {
-		case w.Code >= 500 || w.Code < 200 || w.Code >= 300 && w.Code < 400:
+		case w.Code >= 500 || w.Code < 200 || (w.Code >= 300 && w.Code < 400):
 			t.Errorf("%s %s: %d %s; want a 2xx or 4xx status", method, target, w.Code, w.Body)
 		case w.Code >= 400:
 			problem(t, w.Code, w.Header(), w.Body.String())

@@ -152,7 +152,7 @@ func hostname(host string) string {
 func sameOrigin(r *http.Request, in connInfo) bool {
 	for _, origin := range r.Header.Values("Origin") {
 		scheme, host, _ := strings.Cut(origin, "://")
-		matches := scheme == "http" && !in.secure || scheme == "https" && (in.secure || in.socket) // a unix socket may be behind a TLS proxy
+		matches := (scheme == "http" && !in.secure) || (scheme == "https" && (in.secure || in.socket)) // a unix socket may be behind a TLS proxy
 		if !matches || !strings.EqualFold(host, r.Host) {
 			return false
 		}
@@ -214,7 +214,8 @@ func (f *refusals) log(log *slog.Logger, now time.Time, client string, shown boo
 		reason = "wrong token"
 	}
 	log.Warn("admin request refused", "client", client, "reason", reason, "requests", f.count)
-	f.next, f.count = now.Add(refusalsEvery), 0
+	f.next = now.Add(refusalsEvery)
+	f.count = 0
 }
 
 // response is a ResponseWriter that records its status and sets write deadlines.

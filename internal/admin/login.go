@@ -50,7 +50,8 @@ func (s *Server) makeLink(_ context.Context, in *struct{ Body api.LinkRequest })
 	if settings.Address == "" {
 		return nil, refuse(http.StatusConflict, api.CodeNoListener, "the web page needs an admin listener, and this balancer has none")
 	}
-	now, secret := time.Now().UTC().Truncate(time.Millisecond), rand.Text()
+	now := time.Now().UTC().Truncate(time.Millisecond)
+	secret := rand.Text()
 	begins := session{expires: now.Add(lifetime), readOnly: in.Body.ReadOnly}
 	l := link{expires: now.Add(min(lifetime, linkLifetime)), token: s.options.Token().sign(begins)}
 	if !s.links.add(secret, l, now) {

@@ -131,7 +131,8 @@ func TestLinkCreationErrors(t *testing.T) {
 }
 
 func TestLinkURLPointsToTheAdminListener(t *testing.T) {
-	s, names := new(Server), []string{"lb.example"}
+	s := new(Server)
+	names := []string{"lb.example"}
 	s.port.Store(4711)
 	for want, settings := range map[string]core.Admin{
 		"http://127.0.0.1:7070/ui 127.0.0.1:7070":   {Address: "127.0.0.1:7070", Names: names},
@@ -147,7 +148,8 @@ func TestLinkURLPointsToTheAdminListener(t *testing.T) {
 
 func TestSessionIsValidAcrossProcessesUntilExpiry(t *testing.T) {
 	clocktest.Run(t, func(t *testing.T) {
-		login, next := logIn(t, New(options()), `{"lifetime":"1h","read_only":true}`), New(options())
+		login := logIn(t, New(options()), `{"lifetime":"1h","read_only":true}`)
+		next := New(options())
 		time.Sleep(time.Hour - time.Second)
 		if got := decodeOK[api.Session](t, withToken(next, login.Token, "GET", "/api/v1/session", "")); !got.ReadOnly || time.Until(*got.Expires) != time.Second {
 			t.Errorf("session on another server = %+v, want it read-only and expiring in 1s", got)
@@ -162,7 +164,8 @@ func TestSessionIsValidAcrossProcessesUntilExpiry(t *testing.T) {
 
 func TestAdminTokenChangeRevokesSessionsAndLinks(t *testing.T) {
 	s := New(options())
-	login, l := logIn(t, s, "{}"), newLink(t, s, "{}")
+	login := logIn(t, s, "{}")
+	l := newLink(t, s, "{}")
 	s.options.Token = func() Token { return Token{known: true} }
 	wantCode(t, withToken(s, login.Token, "GET", "/api/v1/session", ""), api.CodeUnauthorized)
 	wantCode(t, useLink(s, l), api.CodeLinkInvalid)
@@ -173,7 +176,8 @@ func TestAdminTokenChangeRevokesSessionsAndLinks(t *testing.T) {
 }
 
 func TestSessionAllowsOnlyWebPageRoutes(t *testing.T) {
-	s, d := New(options()), readDocument(t)
+	s := New(options())
+	d := readDocument(t)
 	for body, want := range map[string]string{
 		`{}`:                 "drain pin session undrain unpin view view-stream where",
 		`{"read_only":true}`: "session view view-stream where",

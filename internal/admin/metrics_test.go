@@ -235,8 +235,8 @@ func TestCountsSurviveAReload(t *testing.T) {
 // While a listener moves to another address it appears twice, and unused listeners leave empty entries.
 func TestRetiredListenersKeepTheirCounts(t *testing.T) {
 	m := counted()
-	old, moved := core.ListenerView{Name: "public", Routes: []*core.Route{functions, site}, Retired: true},
-		core.ListenerView{Name: "public", Routes: []*core.Route{functions}}
+	old := core.ListenerView{Name: "public", Routes: []*core.Route{functions, site}, Retired: true}
+	moved := core.ListenerView{Name: "public", Routes: []*core.Route{functions}}
 	m.Configure([]core.ListenerView{old, {}, {}, moved})
 	m.Observe(&core.Record{Listener: 0, Route: functions, Why: core.WhyHome, Status: 200, Nanos: 1})
 	m.Observe(&core.Record{Listener: 0, Route: site, Why: core.WhyHome, Status: 200, Nanos: 1})

@@ -19,7 +19,8 @@ var (
 )
 
 func collectMoves(ch chan<- prometheus.Metric, p *core.PoolStatus) {
-	pool, m := string(p.ID), p.Moves
+	pool := string(p.ID)
+	m := p.Moves
 	if m != nil || p.Minority {
 		gauge(ch, minorityDesc, boolValue(p.Minority), pool)
 	}

@@ -217,7 +217,8 @@ func TestEveryRouteIsInOpenAPIAndTested(t *testing.T) {
 
 // The test provokes every documented status of every operation.
 func TestResponsesMatchOpenAPI(t *testing.T) {
-	d, st := readDocument(t), newStage()
+	d := readDocument(t)
+	st := newStage()
 	for _, op := range d.operations() {
 		x, ok := good[op]
 		if !ok {

@@ -66,10 +66,12 @@ func (c *problemConn) Write(b []byte) (int, error) {
 	if err != nil {
 		return c.Conn.Write(b)
 	}
-	code, detail := api.CodeBadRequest, string(text)
+	code := api.CodeBadRequest
+	detail := string(text)
 	switch {
 	case status == http.StatusRequestHeaderFieldsTooLarge:
-		code, detail = api.CodeHeadTooLarge, fmt.Sprintf("the request headers exceed the limit of %d bytes", maxHead)
+		code = api.CodeHeadTooLarge
+		detail = fmt.Sprintf("the request headers exceed the limit of %d bytes", maxHead)
 	case detail == "400 Bad Request":
 		detail = "malformed HTTP request: invalid request line, header field, or percent-encoding in the path"
 	}

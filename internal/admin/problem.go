@@ -100,7 +100,8 @@ func transform(_ huma.Context, _ string, v any) (any, error) {
 	})
 	more := ""
 	if n := len(f.Errors) - maxMistakes; n > 0 {
-		f.Errors, more = f.Errors[:maxMistakes], fmt.Sprintf("; and %d more", n)
+		f.Errors = f.Errors[:maxMistakes]
+		more = fmt.Sprintf("; and %d more", n)
 	}
 	var lines []string
 	for _, e := range f.Errors {

@@ -59,7 +59,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener, d Access) error {
 		return s.serve(ctx, limited, s.publicHandler(), func() {})
 	}
 	accepting := &problemListener{limited, d.TLS, d.Cleartext}
-	if !local(ln.Addr()) && (accepting.tlsConfig() == nil && !accepting.allowsCleartext() || !d.Token) {
+	if !local(ln.Addr()) && ((accepting.tlsConfig() == nil && !accepting.allowsCleartext()) || !d.Token) {
 		ln.Close()
 		return fmt.Errorf("serve the admin API on %s: the address is reachable from other machines, so it needs TLS and the token", ln.Addr())
 	}

@@ -92,7 +92,8 @@ func (publicListener) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv4(192, 0,
 
 func TestRemoteClientsAreServedOnlyWithTLS(t *testing.T) {
 	made := httptest.NewTLSServer(nil)
-	conf, client := made.TLS.Clone(), made.Client()
+	conf := made.TLS.Clone()
+	client := made.Client()
 	made.Close()
 	conf.NextProtos = nil
 	client.Timeout = 20 * time.Second
@@ -197,7 +198,9 @@ func TestTokenIsRequiredOverTCPButNotUnixSocket(t *testing.T) {
 
 // blockingOptions returns Options whose Change sends its context on entered, and then waits for leave.
 func blockingOptions() (o Options, entered chan context.Context, leave chan bool) {
-	o, entered, leave = options(), make(chan context.Context), make(chan bool)
+	o = options()
+	entered = make(chan context.Context)
+	leave = make(chan bool)
 	o.Change = func(ctx context.Context, _ core.Change, _ *uint64) (api.Changed, error) {
 		entered <- ctx
 		<-leave

@@ -50,7 +50,8 @@ func TestServiceOutputEndsCleanlyAfterLongIdle(t *testing.T) {
 		return err
 	}
 	r := httptest.NewRequest("GET", "/api/v1/services/shop/logs?follow=true", nil)
-	r.RequestURI, r.Host = "", "localhost"
+	r.RequestURI = ""
+	r.Host = "localhost"
 	if status, _, body := roundTrip(t, startOn(t, New(o), socket(t), Access{}), r); status != 200 || body != "word\n" {
 		t.Errorf("GET logs after the write deadline passed: %d %q, want 200 \"word\\n\"", status, body)
 	}

@@ -7,7 +7,8 @@ import (
 
 func TestPageIsOneSmallFileWithMatchingCSP(t *testing.T) {
 	w := call(New(Options{}), "GET", "/ui", "")
-	html, policy := w.Body.String(), w.Header().Get("Content-Security-Policy")
+	html := w.Body.String()
+	policy := w.Header().Get("Content-Security-Policy")
 	if w.Code != 200 || len(html) > 85_000 {
 		t.Errorf("GET /ui: status %d with %d bytes, want 200 and at most 85000", w.Code, len(html))
 	}

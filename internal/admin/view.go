@@ -22,7 +22,7 @@ func (r *router) viewRoutes() {
 		Overview bool           `query:"overview" doc:"show all parts of the balancer instead of a pool"`
 	}
 	screen := func(ctx context.Context, in *input) (api.Screen, error) {
-		if in.Pool != "" && in.Service != "" || in.Overview && (in.Pool != "" || in.Service != "") {
+		if (in.Pool != "" && in.Service != "") || (in.Overview && (in.Pool != "" || in.Service != "")) {
 			return api.Screen{}, refuse(http.StatusUnprocessableEntity, api.CodeInvalid, "give only one of pool, service and overview")
 		}
 		login, _ := ctx.Value(sessionKey{}).(*session)

@@ -18,7 +18,8 @@ func TestViewsAreServerSentEvents(t *testing.T) {
 }
 
 func TestOutcomesCountResponsesToClients(t *testing.T) {
-	m, route := NewMetrics(sources()), &core.Route{Name: "r", PoolID: "fn"}
+	m := NewMetrics(sources())
+	route := &core.Route{Name: "r", PoolID: "fn"}
 	for _, r := range []core.Record{
 		{Status: 200, NodeNanos: 1, Tries: 2}, {Status: 500, NodeNanos: 1},
 		{Status: 101, NodeNanos: 1, Upgraded: true}, {Proto: core.ProtoTCP, NodeNanos: 1},

@@ -119,13 +119,15 @@ func agentCommand() *cobra.Command {
 			}
 			f.Nodes = nil
 		}
-		f.State, f.Admin = "off", "off"
+		f.State = "off"
+		f.Admin = "off"
 		f.Listen = []string{":0"}         // the agent has no listener, so the default must not conflict with a node
 		cfg, diags := config.FromFlags(f) // parse nodes and gossip flags as 'roost serve' does
 		diags = slices.DeleteFunc(diags, func(g config.Diagnostic) bool { return g.Code == config.CodeEmptyPool })
 		if service.Domains != nil {
 			all, found := config.ServiceFromFlags(service)
-			o.Services, diags = all, append(diags, found...)
+			o.Services = all
+			diags = append(diags, found...)
 		}
 		for _, path := range o.Files { // skip directories, where one bad file must not block the others
 			if info, err := os.Stat(path); err != nil || !info.IsDir() {
@@ -138,7 +140,10 @@ func agentCommand() *cobra.Command {
 		if diags.Failed() {
 			return &failure{code: exitUsage}
 		}
-		o.Cluster, o.Gossip, o.Pool, o.Nodes = cluster, cfg.Gossip, core.PoolID(pool), append(o.Nodes, cfg.Pools[0].Intent.Nodes...)
+		o.Cluster = cluster
+		o.Gossip = cfg.Gossip
+		o.Pool = core.PoolID(pool)
+		o.Nodes = append(o.Nodes, cfg.Pools[0].Intent.Nodes...)
 		for i := range o.Nodes {
 			o.Nodes[i].Public = public
 		}
@@ -165,7 +170,8 @@ func nodesWithPorts(nodesFlag, portsFlag string) (nodes []core.Node, err error) 
 	if err != nil {
 		return nil, fmt.Errorf("--ports: %w", err)
 	}
-	hosts, names := map[string]bool{}, map[core.NodeID]bool{}
+	hosts := map[string]bool{}
+	names := map[core.NodeID]bool{}
 	for text := range strings.FieldsFuncSeq(nodesFlag, func(r rune) bool { return r == ',' }) {
 		n, err := config.NodeWithPorts(strings.TrimSpace(text))
 		if err != nil {
@@ -176,12 +182,15 @@ func nodesWithPorts(nodesFlag, portsFlag string) (nodes []core.Node, err error) 
 		}
 		host, _, err := net.SplitHostPort(n.Addr)
 		if err != nil {
-			host, n.Addr = strings.Trim(n.Addr, "[]"), fmt.Sprintf("%s:%d", n.Addr, core.MainPort(ports, ""))
+			host = strings.Trim(n.Addr, "[]")
+			n.Addr = fmt.Sprintf("%s:%d", n.Addr, core.MainPort(ports, ""))
 		}
 		if hosts[host] || names[n.ID] {
 			return nil, fmt.Errorf("--nodes: %s needs a host and a name of its own, because all nodes get the same --ports", text)
 		}
-		hosts[host], names[n.ID], n.Ports = true, true, ports
+		hosts[host] = true
+		names[n.ID] = true
+		n.Ports = ports
 		nodes = append(nodes, n)
 	}
 	return nodes, nil

@@ -38,7 +38,8 @@ func showAnnounced(all []core.AnnouncedStatus) []string {
 		table(&served, []string{"ANNOUNCED", "PROTOCOL", "DOMAINS", "UP", "NODES"}, rows)
 	}
 	parts := []string{served.String(), down.String()}
-	if columns.Flush(); leftOut.Len() > 0 {
+	columns.Flush()
+	if leftOut.Len() > 0 {
 		parts = append(parts, "Rejected:\n"+leftOut.String())
 	}
 	return parts

@@ -27,7 +27,8 @@ func cluster() core.MembersStatus {
 // split returns a cluster in which lb2 is out of sync and lb3 is unreachable.
 func split() core.MembersStatus {
 	s := cluster()
-	s.Members[1].Epoch, s.Members[1].Config = "1.4.26-abcdef01", "6ee92f782954"
+	s.Members[1].Epoch = "1.4.26-abcdef01"
+	s.Members[1].Config = "6ee92f782954"
 	s.Members[2].Heard, s.Members[2].Since = false, hours(2)
 	s.Summary = s.Sentence()
 	return s
@@ -81,7 +82,8 @@ func TestClusterCommandsMatchGoldenFiles(t *testing.T) {
 
 func TestKeygenPrintsParsableKeyWithoutBalancer(t *testing.T) {
 	t.Parallel()
-	one, two := call(t.Context(), "keygen"), call(t.Context(), "keygen")
+	one := call(t.Context(), "keygen")
+	two := call(t.Context(), "keygen")
 	keys, err := config.GossipKeys([]byte(one.out + two.out))
 	if one.code != exitOK || one.err != "" || err != nil || len(keys) != 2 || bytes.Equal(keys[0], keys[1]) {
 		t.Errorf("roost keygen: want exit 0 and a different valid key each time; parsing error %v, first run %v", err, one)

@@ -20,7 +20,9 @@ func TestMendPropagatesChangesRejectedForClockSkew(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	key, one, two := filepath.Join(dir, "key"), filepath.Join(dir, "1"), filepath.Join(dir, "2")
+	key := filepath.Join(dir, "key")
+	one := filepath.Join(dir, "1")
+	two := filepath.Join(dir, "2")
 	if err := os.WriteFile(key, []byte(call(t.Context(), "keygen").out), 0o600); err != nil {
 		t.Fatal(err)
 	}

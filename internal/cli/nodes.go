@@ -100,7 +100,8 @@ func showNodes(w io.Writer, nodes []api.PoolNode) error {
 		pools = pools || nodes[i].Pool != nodes[0].Pool
 		named = named || string(nodes[i].ID) != nodes[i].Address
 		labeled = labeled || nodes[i].Label != ""
-		ports, public = ports || len(nodes[i].Ports) > 0, public || nodes[i].Public != ""
+		ports = ports || len(nodes[i].Ports) > 0
+		public = public || nodes[i].Public != ""
 	}
 	head := []string{"NODE", "STATE", "WEIGHT", "SLOTS", "IN FLIGHT", "CONNS", "FROM"}
 	add := func(row []string, pool, address, label, host, portList string) []string {
@@ -293,9 +294,12 @@ func hold(o *online, verb string) *cobra.Command {
 		return w.check(cmd)
 	}
 	cmd.RunE = o.onNode(cmd, func(cmd *cobra.Command, c *client.Client, pool core.PoolID, args []string) error {
-		node, send, word := core.NodeID(args[0]), c.Drain, "draining"
+		node := core.NodeID(args[0])
+		send := c.Drain
+		word := "draining"
 		if verb == "down" {
-			send, word = c.Down, "down"
+			send = c.Down
+			word = "down"
 		}
 		if w.on && verb != "down" {
 			p, err := c.Pool(cmd.Context(), pool)

@@ -48,7 +48,8 @@ func (o *online) client() (*client.Client, error) {
 	if o.socket != "" && o.url != "" {
 		return nil, usage("--socket and --admin-url cannot be used together")
 	}
-	socket, url := o.socket, o.url
+	socket := o.socket
+	url := o.url
 	if socket == "" && url == "" {
 		if socket = os.Getenv("ROOST_SOCKET"); socket == "" {
 			url = os.Getenv("ROOST_ADMIN")
@@ -168,7 +169,7 @@ func pools(ctx context.Context, c *client.Client) ([]string, error) {
 // negative most means no limit.
 func arguments(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
-		if len(args) < least || most >= 0 && len(args) > most {
+		if len(args) < least || (most >= 0 && len(args) > most) {
 			return usage("usage: %s; see '%s --help'", cmd.UseLine(), cmd.CommandPath())
 		}
 		return nil

@@ -161,7 +161,8 @@ func healthy() *core.Status {
 // troubled returns a status with problems of many kinds.
 func troubled() *core.Status {
 	s := healthy()
-	s.Ready, s.Store.Fault = false, "the database is locked by another process: stop it"
+	s.Ready = false
+	s.Store.Fault = "the database is locked by another process: stop it"
 	s.Reload = core.ReloadStatus{At: hours(2), By: "file", Errors: []core.Mistake{
 		{File: "roost.yaml", Line: 3, Column: 5, Path: "listeners.web", Code: "unknown", Message: `unknown setting "adress"`, Fix: `did you mean "address"?`},
 		{File: "roost.yaml", Line: 9, Column: 12, Path: "pools.fn.homes", Code: "range", Message: `"9" is out of range (1 to 4)`},
@@ -174,7 +175,9 @@ func troubled() *core.Status {
 	p.Notes = []string{"the pin of billing/report names z, which is not a node: left out"}
 	p.Nodes[1].Verdict, p.Nodes[1].Effective, p.Nodes[1].Since, p.Nodes[1].Reason = "dead", 0, hours(3), "connection refused"
 	p.Nodes[2].Verdict, p.Nodes[2].Effective, p.Nodes[2].Since = "ailing", 0.5, hours(5)
-	p.Nodes[0].Duty, p.Nodes[0].Weight, p.Nodes[0].Sources = "draining", 0.5, []string{"api", "file"}
+	p.Nodes[0].Duty = "draining"
+	p.Nodes[0].Weight = 0.5
+	p.Nodes[0].Sources = []string{"api", "file"}
 	p.Nodes[0].Held = &core.Held{Cause: "operator", Since: hours(1)}
 	s.Pools = append(s.Pools, core.PoolStatus{ID: "empty", Homes: 2, Nodes: []core.NodeStatus{}}, core.PoolStatus{ID: "dark", Homes: 1, Panic: true,
 		Nodes: []core.NodeStatus{{ID: "10.0.0.9:80", Address: "10.0.0.9:80", Duty: "up", Verdict: "dead", Since: hours(4), Reason: "status 500"}}})
@@ -186,19 +189,32 @@ func forgotten() *core.Status {
 	s := healthy()
 	p := &s.Pools[0]
 	past := hours(100)
-	p.Nodes[0].Duty, p.Nodes[0].Effective, p.Nodes[0].InFlight, p.Nodes[0].Connections = "draining", 0, 0, 0
+	p.Nodes[0].Duty = "draining"
+	p.Nodes[0].Effective = 0
+	p.Nodes[0].InFlight = 0
+	p.Nodes[0].Connections = 0
 	p.Nodes[0].Held = &core.Held{Cause: "operator", Since: past}
-	p.Nodes[1].Duty, p.Nodes[1].Effective, p.Nodes[1].Held = "down", 0, &core.Held{Cause: "operator", Since: past, Deadline: &past}
-	p.Nodes[2].Weight, p.Nodes[2].ListedWeight = 0.5, 1
-	p.Nodes[0].Sources, p.Nodes[0].Weight, p.Nodes[0].ListedWeight = []string{"api", "file"}, 2, 1
-	p.Homes, p.ListedHomes, p.BeatenPins = 2, 3, 1
+	p.Nodes[1].Duty = "down"
+	p.Nodes[1].Effective = 0
+	p.Nodes[1].Held = &core.Held{Cause: "operator", Since: past, Deadline: &past}
+	p.Nodes[2].Weight = 0.5
+	p.Nodes[2].ListedWeight = 1
+	p.Nodes[0].Sources = []string{"api", "file"}
+	p.Nodes[0].Weight = 2
+	p.Nodes[0].ListedWeight = 1
+	p.Homes = 2
+	p.ListedHomes = 3
+	p.BeatenPins = 1
 	web := healthy().Pools[0]
 	web.ID = "web"
 	web.Nodes[0].Duty, web.Nodes[0].Held = "draining", &core.Held{Cause: "operator", Since: hours(23)} // still has open connections
 	web.Nodes[1].Duty, web.Nodes[1].Held = "down", &core.Held{Cause: "operator", Since: testTime}      // just now
-	web.Nodes[2].Duty, web.Nodes[2].Held, web.Nodes[2].Effective = "down", &core.Held{Cause: "agent", Since: past}, 0
+	web.Nodes[2].Duty = "down"
+	web.Nodes[2].Held = &core.Held{Cause: "agent", Since: past}
+	web.Nodes[2].Effective = 0
 	s.Pools = append(s.Pools, web)
-	s.Store, s.Members = core.StoreStatus{Kind: "memory"}, core.MembersStatus{}
+	s.Store = core.StoreStatus{Kind: "memory"}
+	s.Members = core.MembersStatus{}
 	s.Reload.Warnings = []core.Mistake{{File: "/etc/roost.yaml", Path: "loops", Message: "loops: 4 takes effect at the next upgrade or restart; this process keeps using 2", Fix: "run roost upgrade"}}
 	return s
 }
@@ -208,7 +224,8 @@ func TestCommandOutputMatchesGoldenFiles(t *testing.T) {
 	at := time.Date(2026, 11, 20, 12, 0, 3, 0, time.UTC)
 	changed := api.Changed{Revision: 5, Pool: "fn", Epoch: "1.1.5-abcdef01"}
 	mistakes := troubled().Reload.Errors[:2]
-	one, many := healthy(), healthy()
+	one := healthy()
+	many := healthy()
 	many.Pools = append(many.Pools, core.PoolStatus{ID: "api", Nodes: []core.NodeStatus{}})
 	rec := recorded{
 		"GET /status":    one,
@@ -253,7 +270,9 @@ func TestCommandOutputMatchesGoldenFiles(t *testing.T) {
 	bad["GET /pools/dark/pins"] = api.Problem{Title: "Unauthorized", Status: 401, Detail: "send Authorization: Bearer with the token"}
 	bad["GET /events?follow=false"] = []api.Event{}
 	bad["POST /explain"] = api.Problem{Title: "Unprocessable Entity", Status: 422, Code: core.CodeBadChange, Detail: `there is no listener "x"; available: web`}
-	well, ill, left := rec.serve(t), bad.serve(t), recorded{"GET /status": forgotten(), "GET /config": rec["GET /config"], "GET /pools/fn/pins": []api.Pin{
+	well := rec.serve(t)
+	ill := bad.serve(t)
+	left := recorded{"GET /status": forgotten(), "GET /config": rec["GET /config"], "GET /pools/fn/pins": []api.Pin{
 		{Key: "k", Nodes: []core.NodeID{"c"}, By: "api", ListedNodes: []core.NodeID{"a", "b"}}, {Key: "l", Homes: 2, By: "api", ListedHomes: 3}}}.serve(t)
 	for _, c := range []struct{ name, socket, args string }{
 		{"status", well, "status"}, {"status-troubled", ill, "status"},
@@ -280,7 +299,7 @@ func TestCommandOutputMatchesGoldenFiles(t *testing.T) {
 		got := call(t.Context(), withSocket(c.socket, strings.Fields(c.args)...)...)
 		golden(t, c.name+".txt", "$ roost "+c.args+"\n"+got.String())
 		for line := range strings.Lines(got.out) {
-			if strings.ContainsAny(line, "\x1b\t") || len([]rune(line)) > usualWidth+1 && !strings.HasPrefix(line, "  ") {
+			if strings.ContainsAny(line, "\x1b\t") || (len([]rune(line)) > usualWidth+1 && !strings.HasPrefix(line, "  ")) {
 				t.Errorf("%s: an output line is wider than %d columns, or contains ESC or a tab: %q", c.name, usualWidth, line)
 			}
 		}
@@ -316,7 +335,9 @@ func waits(looks ...int64) (rec recorded, looked *atomic.Int64) {
 			if looks[i] < 0 {
 				return nil
 			}
-			n.Duty, n.InFlight, n.Connections = "draining", looks[i], looks[i]/2
+			n.Duty = "draining"
+			n.InFlight = looks[i]
+			n.Connections = looks[i] / 2
 			return n
 		},
 	}, looked
@@ -386,7 +407,8 @@ func TestWaitFailsWhenConditionBecomesImpossible(t *testing.T) {
 	if missing, _ := (untilHealthy{}).missing(&core.NodeStatus{ID: "a", Verdict: core.Healthy.Verdict(), Phase: "waiting"}); missing != "a to get its keys" {
 		t.Errorf("--wait for a healthy node without keys waits for %q, want its keys", missing)
 	}
-	n.Verdict, n.Reason = "dead", "connection refused"
+	n.Verdict = "dead"
+	n.Reason = "connection refused"
 	rec["GET /pools/fn/nodes/a"] = n
 	got = call(t.Context(), withSocket(rec.serve(t), "nodes", "add", "a=10.0.0.1:8080", "--wait", "--timeout", "2s")...)
 	if got.code != exitTimeout || !strings.Contains(got.err, "still waiting for a to be healthy (now unhealthy: connection refused); a stays in the pool") {

@@ -88,7 +88,8 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root.SetErr(stderr)
 	root.InitDefaultCompletionCmd() // by default, cobra answers an unknown shell with help, not an error
 	if c, _, err := root.Find([]string{"completion"}); err == nil {
-		c.Args, c.RunE = verbs, func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
+		c.Args = verbs
+		c.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 	}
 	cmd, err := root.ExecuteContextC(ctx)
 	if err == nil {

@@ -22,7 +22,8 @@ func TestMovesAreShown(t *testing.T) {
 	s := healthy()
 	p := &s.Pools[0]
 	p.Minority = true
-	p.Nodes[0].Ports, p.Nodes[0].Public = map[string]string{"web": "[fd00::1]:8080", "mqtt": "[fd00::1]:1883"}, "a.example"
+	p.Nodes[0].Ports = map[string]string{"web": "[fd00::1]:8080", "mqtt": "[fd00::1]:1883"}
+	p.Nodes[0].Public = "a.example"
 	p.Moves = &core.MovesStatus{Rebalance: "stopped", Connections: 6000, Strays: 40, SplitGroups: 2, Waiting: 7, Moved: 1200, Paused: true,
 		Nodes: []core.NodeLoad{{ID: "a", Open: 4040, Connections: 4000, Share: 3000, Memory: 0.91, Full: true}, {ID: "b", Open: 1960, Connections: 2000, Share: 3000}}}
 	m := api.PoolMoves{Pool: "fn", MovesStatus: *p.Moves}

@@ -97,7 +97,8 @@ func reloadCommand() *cobra.Command {
 		r, err := c.Reload(cmd.Context(), dry)
 		var p *client.Problem
 		if errors.As(err, &p) && len(p.Problem.Errors) > 0 {
-			r, err = &api.Reload{Errors: p.Problem.Errors}, nil
+			r = &api.Reload{Errors: p.Problem.Errors}
+			err = nil
 		}
 		if err != nil {
 			return err

@@ -135,7 +135,8 @@ func (h *holder) hold(url string) error {
 	}()
 	select {
 	case wait := <-h.arrived:
-		h.held, h.answers = append(h.held, wait), append(h.answers, answer)
+		h.held = append(h.held, wait)
+		h.answers = append(h.answers, answer)
 		return nil
 	case text := <-answer:
 		return fmt.Errorf("the request ended with %s before the node held it", text)
@@ -150,7 +151,8 @@ func (h *holder) release() error {
 			errs = append(errs, fmt.Errorf("a released request got %s, want 200 OK", text))
 		}
 	}
-	h.held, h.answers = nil, nil
+	h.held = nil
+	h.answers = nil
 	return errors.Join(errs...)
 }
 

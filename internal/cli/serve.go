@@ -72,8 +72,12 @@ func (s *source) serve(cmd *cobra.Command, o serve.Options, parent *upgrade.Pare
 	if err != nil {
 		return err
 	}
-	o.Load, o.FromFlags = s.read, s.file == ""
-	o.LogTo, o.Inherited, o.Parent, o.Program = cmd.ErrOrStderr(), inherited, parent, &upgrade.Options{}
+	o.Load = s.read
+	o.FromFlags = s.file == ""
+	o.LogTo = cmd.ErrOrStderr()
+	o.Inherited = inherited
+	o.Parent = parent
+	o.Program = &upgrade.Options{}
 	if !serve.AwaitStore(cmd.Context(), cfg, o) {
 		return nil
 	}

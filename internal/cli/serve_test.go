@@ -55,7 +55,8 @@ func (l *lines) await(want string) (found []string) {
 }
 
 func TestSignalsReloadReopenTheLogAndCutADrainShort(t *testing.T) {
-	arrived, release := make(chan struct{}), make(chan struct{})
+	arrived := make(chan struct{})
+	release := make(chan struct{})
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/hold" {
 			close(arrived)
@@ -65,7 +66,8 @@ func TestSignalsReloadReopenTheLogAndCutADrainShort(t *testing.T) {
 	defer node.Close()
 	defer close(release)
 	dir := t.TempDir()
-	file, log := filepath.Join(dir, "roost.yaml"), filepath.Join(dir, "access.log")
+	file := filepath.Join(dir, "roost.yaml")
+	log := filepath.Join(dir, "access.log")
 	write := func(pool string) {
 		t.Helper()
 		text := fmt.Sprintf("state: off\nadmin: off\nlisteners: { web: { address: \"127.0.0.1:0\" } }\nlog: { access: access.log }\npools: { fn: { %s } }\n", pool)

@@ -139,7 +139,8 @@ func showServices(w io.Writer, all []core.ServiceStatus, now time.Time) error {
 		if s.Refusing {
 			state += ", answers 503"
 		}
-		memory, woken := "", ""
+		memory := ""
+		woken := ""
 		if s.Memory > 0 {
 			memory = human.Bytes(s.Memory)
 		}

@@ -24,23 +24,39 @@ func shop(changes ...func(*core.ServiceStatus)) core.ServiceStatus {
 }
 
 func in(state string, starts int, problem string) func(*core.ServiceStatus) {
-	return func(s *core.ServiceStatus) { s.State, s.Starts, s.Problem = state, starts, problem }
+	return func(s *core.ServiceStatus) {
+		s.State = state
+		s.Starts = starts
+		s.Problem = problem
+	}
 }
 
 func TestServicesAreShownWorstFirst(t *testing.T) {
 	t.Parallel()
 	all := []core.ServiceStatus{
 		shop(func(s *core.ServiceStatus) {
-			s.WokenBy, s.KeptUpBy = "192.0.2.7:51234", "a connection from 192.0.2.9:40000 is open"
+			s.WokenBy = "192.0.2.7:51234"
+			s.KeptUpBy = "a connection from 192.0.2.9:40000 is open"
 		}),
 		shop(func(s *core.ServiceStatus) {
-			s.ID, s.Relayed = "old", "cannot hand over a listener: this kernel cannot intercept bind calls; Linux 5.9 or later is required"
+			s.ID = "old"
+			s.Relayed = "cannot hand over a listener: this kernel cannot intercept bind calls; Linux 5.9 or later is required"
 		}),
 		shop(in("paused", 4, "exited with status 1 after 0.3 s; last output: Cannot find module 'express'"), func(s *core.ServiceStatus) {
-			s.ID, s.Refusing, s.Instances, s.Connections, s.Memory, s.WakeSeconds = "blog", true, 0, 0, 0, 0
+			s.ID = "blog"
+			s.Refusing = true
+			s.Instances = 0
+			s.Connections = 0
+			s.Memory = 0
+			s.WakeSeconds = 0
 		}),
 		shop(in("stopped", 0, ""), func(s *core.ServiceStatus) {
-			s.ID, s.Woken, s.Started, s.Instances, s.Connections, s.Memory = "rare", nil, nil, 0, 0, 0
+			s.ID = "rare"
+			s.Woken = nil
+			s.Started = nil
+			s.Instances = 0
+			s.Connections = 0
+			s.Memory = 0
 		}),
 	}
 	status := healthy()
@@ -62,7 +78,10 @@ func TestServicesAreShownWorstFirst(t *testing.T) {
 
 func TestServiceActionsCompleteOrReportFailure(t *testing.T) {
 	t.Parallel()
-	running, frozen, stopped, starting := in("running", 1, ""), in("frozen", 1, ""), in("stopped", 1, ""), in("starting", 2, "")
+	running := in("running", 1, "")
+	frozen := in("frozen", 1, "")
+	stopped := in("stopped", 1, "")
+	starting := in("starting", 2, "")
 	const old, problem = "listens on no port", `listens on port 3001, not 3000; set "port: 3001"`
 	for _, c := range []struct {
 		verb   string

@@ -53,7 +53,8 @@ func TestDefaultTimeoutAllowsForSessions(t *testing.T) {
 
 func TestStatusShowsTheSessionsOfADrain(t *testing.T) {
 	t.Parallel()
-	s, now := healthy(), time.Now()
+	s := healthy()
+	now := time.Now()
 	s.Pools[0].Keeps = "sessions"
 	n := &s.Pools[0].Nodes[0]
 	*n = core.NodeStatus{ID: n.ID, Verdict: n.Verdict, Duty: "draining", Sessions: 1204,

@@ -127,7 +127,8 @@ func showStatus(w io.Writer, s *core.Status, now time.Time) error {
 // what to do, and its code and age.
 func problemLines(all []core.Problem, now time.Time) (lines []string) {
 	for _, p := range all {
-		text, age := clean(p.Text), ""
+		text := clean(p.Text)
+		age := ""
 		for _, detail := range p.Details {
 			text += "\n    " + clean(detail)
 		}
@@ -170,7 +171,8 @@ func showListeners(w io.Writer, s *core.Status) error {
 	var rows [][]string
 	for i := range s.Listeners {
 		l := &s.Listeners[i]
-		tls, state := "", "open"
+		tls := ""
+		state := "open"
 		if l.TLS {
 			tls = "tls"
 		}

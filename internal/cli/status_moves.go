@@ -9,7 +9,8 @@ import (
 
 func movesUnderWay(s *core.Status, _ time.Time) (lines []string) {
 	for i := range s.Pools {
-		pool, m := s.Pools[i].ID, s.Pools[i].Moves
+		pool := s.Pools[i].ID
+		m := s.Pools[i].Moves
 		if m != nil && m.Rebalance == "running" {
 			lines = append(lines, line("pool %s: a rebalance is running; 'roost rebalance' shows it", pool))
 		}

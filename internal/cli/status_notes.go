@@ -56,10 +56,11 @@ func forgottenHolds(s *core.Status, now time.Time) (lines []string) {
 	for i := range s.Pools {
 		for j := range s.Pools[i].Nodes {
 			n := &s.Pools[i].Nodes[j]
-			if n.Held == nil || n.Sessions > 0 || now.Sub(n.Held.Since) < staleHoldAge && n.Held.Since.After(s.Reload.At) {
+			if n.Held == nil || n.Sessions > 0 || (now.Sub(n.Held.Since) < staleHoldAge && n.Held.Since.After(s.Reload.At)) {
 				continue
 			}
-			state, lift := "drained", ""
+			state := "drained"
+			lift := ""
 			switch open := n.InFlight + max(n.Connections, clusterConnections(&s.Pools[i], n.ID)); {
 			case n.Duty == core.AdminDown.String() && n.Held.Deadline != nil:
 				state = "down, because its drain deadline has passed"

@@ -35,7 +35,8 @@ func TestStatusFindsTheProblemsOfAnEarlierRelease(t *testing.T) {
 func TestStatusShowsTheBalancersOwnProblemsAndProcess(t *testing.T) {
 	t.Parallel()
 	s := healthy()
-	s.PID, s.Problems = 4711, []core.Problem{{Code: "of_a_later_release", Severity: "error", Text: "It rains.", Details: []string{"a lot"}, Fix: "Wait."}}
+	s.PID = 4711
+	s.Problems = []core.Problem{{Code: "of_a_later_release", Severity: "error", Text: "It rains.", Details: []string{"a lot"}, Fix: "Wait."}}
 	out := statusOf(t, s)
 	if !strings.HasPrefix(out, "1 problem") || !strings.Contains(out, "\n  It rains.\n    a lot\n    Wait. (error: of_a_later_release)\n") || !strings.Contains(out, ", process 4711, up") {
 		t.Errorf("roost status: want the balancer's one problem with its details and fix, and process 4711, got:\n%s", out)
@@ -46,7 +47,10 @@ func TestStatusPointsOutADrainFromBeforeTheLastReload(t *testing.T) {
 	t.Parallel()
 	s := healthy()
 	n := &s.Pools[0].Nodes[2]
-	n.Duty, n.InFlight, n.Connections, n.Held = "draining", 0, 0, &core.Held{Cause: "operator", Since: testTime.Add(-time.Minute)}
+	n.Duty = "draining"
+	n.InFlight = 0
+	n.Connections = 0
+	n.Held = &core.Held{Cause: "operator", Since: testTime.Add(-time.Minute)}
 	s.Reload.At = testTime
 	if out := statusOf(t, s); !strings.HasPrefix(out, "No problems, but 1 node is drained or down") || !strings.Contains(out, "'roost nodes undrain c'") {
 		t.Errorf("roost status: want a headline on 1 drained node and a hint to undrain c, got:\n%s", out)

@@ -48,7 +48,7 @@ func storeCommand() *cobra.Command {
 				user, _, _ := strings.Cut(name, ":")
 				// Reject a database URL without a scheme. Do not print it, since it may contain a
 				// password.
-				if name == "memory" || !strings.Contains(name, "://") && !strings.ContainsAny(user, "./") && strings.Contains(name, "@") {
+				if name == "memory" || (!strings.Contains(name, "://") && !strings.ContainsAny(user, "./") && strings.Contains(name, "@")) {
 					return usage("FROM and TO are each the path of a SQLite database, or a URL such as postgres://user:password@host/database")
 				}
 			}

@@ -77,7 +77,8 @@ func (w *waiting) until(cmd *cobra.Command, done, timeoutNote string, look func(
 	defer cancel()
 	tick := time.NewTicker(waitStep)
 	defer tick.Stop()
-	printed, answered := "", began
+	printed := ""
+	answered := began
 	for limited.Err() == nil {
 		missing, err := look(limited)
 		switch {
@@ -116,7 +117,8 @@ func look(ctx context.Context, c *client.Client, pool core.PoolID, node core.Nod
 	n, err := c.Node(ctx, pool, node)
 	var p *client.Problem
 	if errors.As(err, &p) && p.Problem.Code == core.CodeNoNode {
-		n, err = nil, nil
+		n = nil
+		err = nil
 	}
 	if err != nil {
 		return "", err

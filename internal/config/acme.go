@@ -149,7 +149,8 @@ func (d *decoder) checkACME(f *configDraft) {
 			continue
 		}
 		a, b := *first.conf.TLS.ACME, *l.conf.TLS.ACME
-		a.Names, b.Names = nil, nil
+		a.Names = nil
+		b.Names = nil
 		if !reflect.DeepEqual(a, b) {
 			d.fail(l.at, CodeConflict, "write acme in the top-level tls, and tls: true in both listeners",
 				"a balancer has one ACME account, but acme differs from that of listener %s in more than its names", first.conf.Name)
@@ -158,7 +159,8 @@ func (d *decoder) checkACME(f *configDraft) {
 }
 
 func (d *decoder) checkACMESetup(f *configDraft, l *listenerDraft) {
-	a, gossip := l.conf.TLS.ACME, &f.cfg.Gossip
+	a := l.conf.TLS.ACME
+	gossip := &f.cfg.Gossip
 	clearText := func(l *listenerDraft) bool {
 		return l.conf.TLS == nil && l.conf.Service == "" && l.conf.Settings.Protocol == core.ServesHTTP
 	}

@@ -12,7 +12,8 @@ import (
 // acmeSystem returns testSystem with the file one.key, in the format of 'roost keygen'.
 func acmeSystem(t *testing.T) system {
 	w := testSystem(t)
-	read, stat := w.read, w.stat
+	read := w.read
+	stat := w.stat
 	w.read = func(name string) ([]byte, error) {
 		if strings.HasSuffix(name, "one.key") {
 			return []byte(gossipKey(1) + "\n"), nil
@@ -51,7 +52,9 @@ func TestACMEIsReadInEveryFormAndItsEffectiveConfigurationLoads(t *testing.T) {
 		}
 		got := *cfg.Listeners[0].TLS.ACME
 		if want.AccountID != "" && strings.Contains(got.CA, "BEGIN CERTIFICATE") && len(got.AccountKey) == 32 && len(got.BalancerKey) == 32 {
-			got.CA, got.AccountKey, got.BalancerKey = "", nil, nil
+			got.CA = ""
+			got.AccountKey = nil
+			got.BalancerKey = nil
 		}
 		if !reflect.DeepEqual(got, want) {
 			t.Errorf("acme: %s:\ngot  %+v\nwant %+v", text, got, want)
@@ -137,7 +140,8 @@ func TestACMEFlagsAreEquivalentToFile(t *testing.T) {
 }
 
 func TestIncompleteACMEFlagsAreRejected(t *testing.T) {
-	w, names := acmeSystem(t), []string{"a.example.com"}
+	w := acmeSystem(t)
+	names := []string{"a.example.com"}
 	for want, f := range map[string]Flags{
 		"--acme: needs --acme-names too": {ACME: "true"},
 		"--acme: is missing":             {ACMENames: names},

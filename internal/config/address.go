@@ -46,7 +46,7 @@ func (a address) overlaps(b address) bool {
 	if a.unix || b.unix {
 		return a.text == b.text
 	}
-	sameHost := a.isWildcard() || b.isWildcard() || a.host == b.host || a.host == "localhost" && b.ip.IsLoopback() || b.host == "localhost" && a.ip.IsLoopback()
+	sameHost := a.isWildcard() || b.isWildcard() || a.host == b.host || (a.host == "localhost" && b.ip.IsLoopback()) || (b.host == "localhost" && a.ip.IsLoopback())
 	return a.port == b.port && a.port != 0 && sameHost
 }
 
@@ -117,18 +117,20 @@ func (d *decoder) address(v value, text string, use purpose) (a address, ok bool
 	if use == forListening {
 		text = strings.TrimPrefix(text, "*") // as in *:80
 		if text != "" && strings.Trim(text, "0123456789") == "" {
-			v, text = v.atOffset(v.off-1), ":"+text
+			v = v.atOffset(v.off - 1)
+			text = ":" + text
 		}
 	}
 	i := strings.LastIndexByte(text, ':')
-	host, port := text[:max(i, 0)], text[i+1:]
+	host := text[:max(i, 0)]
+	port := text[i+1:]
 	bracketed := strings.HasPrefix(text, "[")
 	switch {
 	case text == "":
 		return bad(0, "", "the address is empty")
 	case strings.Trim(text, "0123456789") == "":
 		return bad(0, fmt.Sprintf("write for example %q", "10.0.0.11:"+clip(text)), "%s is a port without a host", quoted(text))
-	case i < 0 || bracketed && strings.HasSuffix(text, "]"):
+	case i < 0 || (bracketed && strings.HasSuffix(text, "]")):
 		return bad(len(text), fmt.Sprintf("write for example %q", clip(text)+":8080"), "%s has no port", quoted(text))
 	case !bracketed && strings.Contains(host, ":"):
 		fix := "[" + text + "]:8080"
@@ -138,7 +140,7 @@ func (d *decoder) address(v value, text string, use purpose) (a address, ok bool
 		return bad(0, fmt.Sprintf("write for example %q", clip(fix)), "an IPv6 address must be in brackets, followed by a port")
 	}
 	n, err := strconv.ParseUint(port, 10, 16)
-	if err != nil || n == 0 && use == forDialling || port[0] == '+' {
+	if err != nil || (n == 0 && use == forDialling) || port[0] == '+' {
 		return bad(i+1, "", "%s is not a valid port (1 to 65535)", quoted(port))
 	}
 	a.port = int(n)
@@ -197,7 +199,8 @@ func hostnameProblem(host string) (off int, why string) {
 	if len(host) > 253 {
 		return 0, "it has more than 253 characters"
 	}
-	start, last := 0, ""
+	start := 0
+	last := ""
 	for i := 0; i <= len(host); i++ {
 		if i < len(host) && host[i] != '.' {
 			switch c, _ := utf8.DecodeRuneInString(host[i:]); {
@@ -209,7 +212,7 @@ func hostnameProblem(host string) (off int, why string) {
 			continue
 		}
 		label := host[start:i]
-		if label == "" && (i < len(host) || start == 0) || len(label) > 63 || strings.HasPrefix(label, "-") || strings.HasSuffix(label, "-") {
+		if (label == "" && (i < len(host) || start == 0)) || len(label) > 63 || strings.HasPrefix(label, "-") || strings.HasSuffix(label, "-") {
 			return start, "each label must have 1 to 63 characters and cannot begin or end with -"
 		}
 		if label != "" {
@@ -260,7 +263,8 @@ func (d *decoder) shortNode(v value, text string, readAddress func(value, string
 			return n, a, false
 		}
 		n.ID = core.NodeID(name)
-		v, text = v.atOffset(len(name)+1), rest
+		v = v.atOffset(len(name) + 1)
+		text = rest
 	}
 	if i := strings.LastIndexByte(text, '*'); i >= 0 && !strings.HasPrefix(strings.Trim(text, spaces), "unix:") && !strings.Contains(text[i:], "@") {
 		n.Weight, ok = d.weight(v.atOffset(v.off+i+1), text[i+1:])
@@ -350,7 +354,7 @@ func (d *decoder) weight(v value, text string) (uint32, bool) {
 const minWeight, maxWeight = 0.001, 1000.0
 
 func isWordByte(c byte) bool {
-	return c == '_' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
+	return c == '_' || ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9')
 }
 
 // isToken reports whether s is a token (RFC 9110, 5.6.2), or two tokens in the form

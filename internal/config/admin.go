@@ -68,7 +68,8 @@ func (a *adminDraft) readListen(d *decoder, v value) {
 		return
 	}
 	if parsed, ok := d.address(v, text, forListening); ok {
-		a.listen, a.parsed = v, parsed
+		a.listen = v
+		a.parsed = parsed
 	}
 }
 
@@ -100,7 +101,9 @@ func (a *adminDraft) readMetricsListen(d *decoder, v value, conf *core.Admin) {
 	case ok && parsed.unix:
 		d.fail(v, CodeValue, "write for example :9070", "the metrics listener is TCP; admin.socket serves metrics, too")
 	case ok:
-		a.metrics, a.metricsParsed, conf.MetricsAddress = v, parsed, parsed.text
+		a.metrics = v
+		a.metricsParsed = parsed
+		conf.MetricsAddress = parsed.text
 	}
 }
 
@@ -143,8 +146,10 @@ func (a *adminDraft) readSocket(d *decoder, v value, cfg *core.Config) {
 			dir = d.runtime
 		}
 		name = filepath.Join(dir, socketName)
-		if v.setEffective(name); d.flags != nil {
-			v.path, v.parent = "--admin-socket", nil
+		v.setEffective(name)
+		if d.flags != nil {
+			v.path = "--admin-socket"
+			v.parent = nil
 		}
 	}
 	if len(name) > maxUnixPath {
@@ -161,7 +166,7 @@ func (a *adminDraft) readToken(d *decoder, v value, cfg *core.Config) {
 	a.token = v
 	if v.written() {
 		cfg.Admin.Token = d.fileName(v)
-		if text := v.n.Value; isOff(text) || len(text) >= 16 && !strings.ContainsAny(text, "/.$") && !strings.Contains(text, "token") {
+		if text := v.n.Value; isOff(text) || (len(text) >= 16 && !strings.ContainsAny(text, "/.$") && !strings.Contains(text, "token")) {
 			d.warn(v, CodeValue, "write the path of a file that holds the token, or begin the name with ./", "this is read as the name of a file, in which Roost creates a token")
 		}
 	} else if cfg.State != "" {

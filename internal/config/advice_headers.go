@@ -66,7 +66,7 @@ func headerValueAdvice(name string, v value) advice {
 		return advice{"the inner quotes are sent as a part of the value", "remove them"}
 	case strict && !isOneOf(name, "strict-transport-security", "content-security-policy"):
 		return semicolonAdvice(text)
-	case isOneOf(name, "expires") && (isDuration && text != "0" || isOneOf(text, "max", "1y")):
+	case isOneOf(name, "expires") && ((isDuration && text != "0") || isOneOf(text, "max", "1y")):
 		return advice{"Expires takes a date, and caches treat other values as expired", "write Cache-Control: max-age=SECONDS"}
 	}
 	return advice{}

@@ -72,14 +72,14 @@ func pathHint(text string) (fix string, ok bool) {
 func (d *decoder) checkPrefixes(routes []*routeDraft) {
 	for i, r := range routes {
 		guarded := len(r.rt.Allow) > 0 || r.rt.Auth != nil
-		refuses := guarded || r.rt.Reply != nil && r.rt.Reply.Status >= 400
-		if r.broken || !refuses && (r.answer != "" || len(r.rt.Rates) > 0) {
+		refuses := guarded || (r.rt.Reply != nil && r.rt.Reply.Status >= 400)
+		if r.broken || (!refuses && (r.answer != "" || len(r.rt.Rates) > 0)) {
 			continue
 		}
 		for _, p := range r.rt.Match.Paths {
 			bare, isDirectory := strings.CutSuffix(p.Text, "/")
 			related := func(o core.Pattern) bool {
-				return o.Text == bare || o.Text != p.Text && strings.HasPrefix(o.Text, p.Text)
+				return o.Text == bare || (o.Text != p.Text && strings.HasPrefix(o.Text, p.Text))
 			}
 			if !isDirectory || slices.ContainsFunc(r.rt.Match.Paths, related) || len(route.Captures([]core.Pattern{p})) > 0 {
 				continue

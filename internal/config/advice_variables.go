@@ -100,7 +100,7 @@ func isProxyVariable(variable string) bool {
 	}
 	group, _, grouped := strings.Cut(name, "_")
 	return slices.Contains([]string{"uri", "host", "hostname", "scheme", "args", "is_args", "query_string", "msec"}, name) ||
-		grouped && slices.Contains([]string{"http", "cookie", "arg", "request", "remote", "binary", "realip", "server", "document", "proxy", "upstream", "ssl", "sent", "connection", "time"}, group)
+		(grouped && slices.Contains([]string{"http", "cookie", "arg", "request", "remote", "binary", "realip", "server", "document", "proxy", "upstream", "ssl", "sent", "connection", "time"}, group))
 }
 
 // firstProxyVariable returns the first variable of another proxy in text, or "".

@@ -89,7 +89,8 @@ func ServiceFromFlags(f ServiceFlags) ([]AgentService, Diagnostics) {
 	}
 	service := blockNode("domains", domains, "port", flag("--port", f.Port), "protocol", flag("--protocol", f.Protocol), "key", flag("--key", f.Key),
 		"token", flag("--token", f.Token), "health", blockNode("probe", flag("--health", f.Health)))
-	d.flags[service], d.flags[domains] = flagOrigin{name: "--port"}, flagOrigin{name: "--domains"}
+	d.flags[service] = flagOrigin{name: "--port"}
+	d.flags[domains] = flagOrigin{name: "--domains"}
 	return d.agentServices(value{n: &yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{flag("--name", cmp.Or(f.Name, "service")), service}}})
 }
 
@@ -162,7 +163,8 @@ func (d *decoder) agentService(v value) (s AgentService) {
 			var at probeValues
 			if v.written() && v.n.Kind == yaml.ScalarNode && !isNull(v.n) { // short for { probe: ... }
 				block := blockNode("probe", v.n)
-				block.Line, block.Column = v.n.Line, v.n.Column
+				block.Line = v.n.Line
+				block.Column = v.n.Column
 				v.n = block
 			}
 			kind, host, expect, version := pool.probeSettings(d, &at)
@@ -174,7 +176,8 @@ func (d *decoder) agentService(v value) (s AgentService) {
 	if s.Key != "" {
 		(&routeDraft{}).readKeys(d, key, true)
 	}
-	s.Service, s.Health = program.conf, pool.conf.Health
+	s.Service = program.conf
+	s.Health = pool.conf.Health
 	s.Port = cmp.Or(s.Port, s.Address.Port())
 	if s.Port == 0 && !d.hasErrorIn(v) && !(d.flags != nil && d.found.Failed()) {
 		d.fail(v, CodeMissing, "", `"port" is missing; expected: the port that the program binds`)

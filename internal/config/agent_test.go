@@ -68,7 +68,7 @@ func FuzzServices(f *testing.F) {
 		w.read = func(string) ([]byte, error) { return []byte(payToken), nil }
 		all, _, _ := parseServices("s.yaml", []byte(text), w)
 		for _, s := range all {
-			if s.ID == "" || s.Address.Port() == 0 || s.Weight == 0 || s.Command == nil && s.Domains == nil {
+			if s.ID == "" || s.Address.Port() == 0 || s.Weight == 0 || (s.Command == nil && s.Domains == nil) {
 				t.Errorf("accepted service %+v, want a name, a port, a weight, and a command or domains", s)
 			}
 		}

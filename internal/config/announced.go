@@ -40,7 +40,8 @@ func (r *announceDraft) read(d *decoder, v value, seen map[string]value) {
 				if first, twice := seen[domain]; twice {
 					d.fail(v, CodeDuplicate, d.first(first), "%s appears twice", quoted(domain))
 				}
-				seen[domain], r.conf.Domains = v, append(r.conf.Domains, domain)
+				seen[domain] = v
+				r.conf.Domains = append(r.conf.Domains, domain)
 			})
 		}, doc: "The names that agents may announce. `*.example.com` is every name below `example.com`, and `*` any name. For each name the most specific rule applies, regardless of order."},
 		setting{name: "listener", kind: "name of a listener, or a list", read: func(v value) { r.listeners = d.listenerNames(v) },
@@ -88,10 +89,12 @@ func (r *announceDraft) readPool(d *decoder, v value) {
 // eachDomain reads one or more host patterns, in the syntax that routes use. If orAll is set, a
 // bare * is accepted too.
 func (d *decoder) eachDomain(v value, most int, orAll bool, take func(v value, domain string)) {
-	before, n := d.found.count(Error), 0
+	before := d.found.count(Error)
+	n := 0
 	d.oneOrMore(d.splitList(v, most), most, func(v value) {
 		text, ok := d.text(v)
-		if n++; !ok || !d.checkLookalikes(v, text) {
+		n++
+		if !ok || !d.checkLookalikes(v, text) {
 			return
 		}
 		text = strings.Trim(text, spaces)

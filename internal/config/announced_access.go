@@ -35,7 +35,8 @@ func (f *configDraft) routesAndRules() []*routeDraft {
 func (b *Base) restrict(routes []announcedRoute) {
 	var copied []string
 	for i := range routes {
-		r, rule := &routes[i].Route, &b.cfg.Announced[routes[i].rule]
+		r := &routes[i].Route
+		rule := &b.cfg.Announced[routes[i].rule]
 		r.Allow = rule.Allow
 		r.Auth = rule.Auth
 		r.Rates = slices.Clone(rule.Rates)

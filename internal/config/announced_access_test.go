@@ -19,7 +19,9 @@ func TestAnnouncedRoutesGetTheRestrictionsOfTheirRule(t *testing.T) {
 	for _, r := range x.Config().Routes {
 		byHost[strings.Join(r.Match.Hosts, ",")] = r
 	}
-	wiki, mail, www := byHost["wiki.staff.example.com"], byHost["mail.staff.example.com"], byHost["www.example.com"]
+	wiki := byHost["wiki.staff.example.com"]
+	mail := byHost["mail.staff.example.com"]
+	www := byHost["www.example.com"]
 	if want := core.RuleAllow | core.RuleAuth | core.RuleRate; wiki.Rules() != want || wiki.Rates[0].ID == mail.Rates[0].ID {
 		t.Errorf("restricted route = %+v, want allow, auth and a rate of its own", wiki)
 	}
@@ -59,7 +61,7 @@ announced: [ { domains: "*.example.com", %s } ]
 routes: [ { match: { listener: raw, host: a.test } }, { match: { listener: web }, %s } ]
 pools: { site: { nodes: [ "10.0.0.1:80" ] } }
 %s`, c.rule, c.last, c.more))
-		if !strings.Contains(fmt.Sprint(diags), c.want) || c.want == "" && len(diags) > 0 {
+		if !strings.Contains(fmt.Sprint(diags), c.want) || (c.want == "" && len(diags) > 0) {
 			t.Errorf("%+v: got diagnostics %v", c, diags)
 		}
 	}

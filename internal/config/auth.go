@@ -125,7 +125,7 @@ func (d *decoder) realm(v value) string {
 
 func (d *decoder) authHost(v value) string {
 	text, ok := d.text(v)
-	if host := route.WithoutPort(text); strings.ContainsAny(text, "/${") || host != text && !isPort(text[len(host)+1:]) {
+	if host := route.WithoutPort(text); strings.ContainsAny(text, "/${") || (host != text && !isPort(text[len(host)+1:])) {
 		d.fail(v, CodeValue, "write a fixed name, such as app.example.com; the client's host is in X-Forwarded-Host", "%s is not a host with an optional port", quoted(text))
 	} else if ok {
 		d.host(v, host, forDialling)

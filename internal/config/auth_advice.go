@@ -83,7 +83,8 @@ func (d *decoder) checkOpenRewrites(f *configDraft) {
 		}
 	}
 	for _, r := range f.routes {
-		site, rt := sites[poolPort{r.rt.PoolID, r.rt.Port}], &r.rt
+		site := sites[poolPort{r.rt.PoolID, r.rt.Port}]
+		rt := &r.rt
 		if site != nil && rt.Auth == nil && rt.Allow == nil && rt.Match.Clients == nil && rt.Rewrite != nil && route.ReachesAnyPath(rt.Rewrite) {
 			d.warn(r.at, CodeBypass, "give this route the same auth, or rewrite to a fixed prefix",
 				"the rewrite reaches every path of pool %s without the auth of %s", rt.PoolID, site.at.path)
@@ -94,7 +95,8 @@ func (d *decoder) checkOpenRewrites(f *configDraft) {
 // checkLoginPages warns if the pages of a forward auth service need a login themselves, so that browsers
 // are redirected in a loop.
 func (d *decoder) checkLoginPages(f *configDraft, order *shadow.Order) {
-	open, guardsOthers := map[core.PoolID]bool{}, map[core.PoolID]bool{}
+	open := map[core.PoolID]bool{}
+	guardsOthers := map[core.PoolID]bool{}
 	for _, r := range f.routes {
 		if a := r.rt.Auth; a == nil {
 			open[r.rt.PoolID] = true

@@ -35,7 +35,7 @@ func TestUseOfTheClientsValueOfACopiedHeaderIsAWarning(t *testing.T) {
 		"{ match: { headers: { x-org: acme } }, pool: app }":      "matches the client's own X-Org",
 		"{ match: { path: /a }, key: 'header:X-Org', pool: app }": "the key never has X-Org",
 	} {
-		if _, got := parseWithUsers(t, localListener, first+site); !strings.Contains(got, want) || want == "" && got != "" {
+		if _, got := parseWithUsers(t, localListener, first+site); !strings.Contains(got, want) || (want == "" && got != "") {
 			t.Errorf("route %s: diagnostics %q, want %q", first, got, want)
 		}
 	}

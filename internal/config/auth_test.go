@@ -112,7 +112,7 @@ func TestUnsafeAuthGetsAWarning(t *testing.T) {
 		{public, "{ auth: { pool: app, path: /check }, pool: app }", ""},
 	} {
 		cfg, got := parseWithUsers(t, c.listener, c.routes)
-		if cfg == nil || !strings.Contains(got, c.want) || c.want == "" && got != "" {
+		if cfg == nil || !strings.Contains(got, c.want) || (c.want == "" && got != "") {
 			t.Errorf("routes %s on listener { %s }: diagnostics %q, want it to load with %q", c.routes, c.listener, got, c.want)
 		}
 	}
@@ -149,7 +149,7 @@ func TestPoolOfForwardAuthIsCheckedLikeThatOfARoute(t *testing.T) {
 	} {
 		_, diags := Parse("roost.yaml", []byte("listeners: { web: { "+localListener+" } }\nroutes: [ "+c.routes+` ]
 pools: { app: { nodes: [ "10.0.0.1:80" ] }, login: `+c.login+" }"))
-		if c.want == "" && len(diags) > 0 || c.want != "" && (len(diags) == 0 || diags[0].Code != c.want) {
+		if (c.want == "" && len(diags) > 0) || (c.want != "" && (len(diags) == 0 || diags[0].Code != c.want)) {
 			t.Errorf("routes %s with login pool %s: diagnostics %v, want code %q", c.routes, c.login, diags, c.want)
 		}
 	}

@@ -22,7 +22,8 @@ func (f *configDraft) checkOtherHosts(d *decoder, order *shadow.Order) {
 			continue
 		}
 		site := f.firstRoute(order, i+1, i, hosts[0], func(j int) bool { return f.routes[j].answer == "" })
-		pool, others := r.rt.PoolID, []string{""}
+		pool := r.rt.PoolID
+		others := []string{""}
 		if site != nil {
 			others = append(others, site.rt.Match.Hosts[:min(len(site.rt.Match.Hosts), maxSiblingHosts)]...)
 			if r.answer != "" { // a fixed response stands in front of the site's pool
@@ -69,7 +70,8 @@ func bypasses(open, r *routeDraft) bool {
 // and would match all its requests if they were for host. An empty host stands for one that no route names.
 // accept may depend only on a route's orderKind.
 func (f *configDraft) firstRoute(order *shadow.Order, from, i int, host string, accept func(j int) bool) *routeDraft {
-	first, listeners := len(f.routes), f.routes[i].onListeners
+	first := len(f.routes)
+	listeners := f.routes[i].onListeners
 	for _, host := range slices.Compact([]string{host, ""}) {
 		for _, j := range order.From(from, i, host) {
 			if j < first && listeners.without(f.routes[j].onListeners) != listeners && accept(j) {

@@ -27,14 +27,15 @@ func (d *decoder) callback(v value) string {
 		d.fail(v, CodeValue, "", "the URL must begin with http:// or https://")
 	case err != nil || strings.ContainsAny(text, spaces+"#") || strings.Contains(u.RequestURI(), "@"):
 		d.fail(v, CodeValue, "percent-encode spaces, and any of / ? # % @ in a password or a value", "this is not a valid URL")
-	case u.Hostname() == "" || u.Port() != "" && !isPort(u.Port()):
+	case u.Hostname() == "" || (u.Port() != "" && !isPort(u.Port())):
 		d.fail(v, CodeValue, "", "the URL needs a host, and its port must be from 1 to 65535")
 	default:
 		if ip, err := netip.ParseAddr(u.Hostname()); err == nil && core.Forbidden(ip) {
 			d.fail(v, CodeForbidden, "", "%s is a link-local or metadata address, which could expose credentials", ip)
 		}
 		shown := hideURLSecrets(text)
-		if v.setEffective(shown); shown != text && v.effective != nil {
+		v.setEffective(shown)
+		if shown != text && v.effective != nil {
 			// Loading the effective configuration without this variable fails with a clear error.
 			v.effective.Value = strings.ReplaceAll(v.effective.Value, secretPlaceholder, "${URL_SECRET}")
 			v.addComment("credentials and query are not shown")

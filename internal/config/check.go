@@ -59,8 +59,10 @@ func (d *decoder) config(root *yaml.Node) (*core.Config, Diagnostics) {
 	cfg.Variables = d.expanded.variables()
 	for i := range cfg.Listeners {
 		s := &cfg.Listeners[i].Settings
-		s.Trace, s.TraceSample = cfg.Tracing.Endpoint != "", cfg.Tracing.Sample
-		s.Logged, s.ShowKeys = cfg.Log.Access != "" && cfg.Log.Access != off, cfg.Admin.ShowKeys
+		s.Trace = cfg.Tracing.Endpoint != ""
+		s.TraceSample = cfg.Tracing.Sample
+		s.Logged = cfg.Log.Access != "" && cfg.Log.Access != off
+		s.ShowKeys = cfg.Admin.ShowKeys
 		s.Variables = cfg.Variables
 		deriveFromRoutes(&cfg.Listeners[i])
 	}
@@ -101,7 +103,8 @@ func (d *decoder) checkPorts(f *configDraft) {
 			if !a.overlaps(b.address) {
 				continue
 			}
-			at, other := b, a
+			at := b
+			other := a
 			if at.at.preset { // point at the explicit setting, not the default
 				at, other = a, b
 			}
@@ -134,7 +137,8 @@ func (d *decoder) first(v value) string {
 
 // checkNodes reports duplicate nodes in a pool.
 func (d *decoder) checkNodes(p *poolDraft) {
-	ids, addresses := map[core.NodeID]int{}, map[string]int{}
+	ids := map[core.NodeID]int{}
+	addresses := map[string]int{}
 	for i := range p.nodes {
 		n := &p.conf.Intent.Nodes[i]
 		if j, ok := ids[n.ID]; ok {
@@ -142,7 +146,8 @@ func (d *decoder) checkNodes(p *poolDraft) {
 		} else if j, ok := addresses[n.Addr]; ok {
 			d.fail(p.nodes[i].at, CodeDuplicate, d.first(p.nodes[j].at), "address %s appears twice", n.Addr)
 		}
-		ids[n.ID], addresses[n.Addr] = i, i
+		ids[n.ID] = i
+		addresses[n.Addr] = i
 	}
 }
 
@@ -190,7 +195,8 @@ func (d *decoder) resolve(f *configDraft) {
 				name = fmt.Sprintf("%s-%d", name, i)
 			}
 			if names[name] == nil {
-				r.rt.Name, names[name] = name, r
+				r.rt.Name = name
+				names[name] = r
 				r.name.setEffective(name)
 			}
 		}
@@ -214,7 +220,7 @@ func (d *decoder) hasErrorIn(v value) bool {
 			continue
 		}
 		p := d.found[i].Path
-		if p == v.path || len(p) > len(v.path) && p[:len(v.path)] == v.path && (p[len(v.path)] == '.' || p[len(v.path)] == '[') {
+		if p == v.path || (len(p) > len(v.path) && p[:len(v.path)] == v.path && (p[len(v.path)] == '.' || p[len(v.path)] == '[')) {
 			return true
 		}
 	}
@@ -222,7 +228,7 @@ func (d *decoder) hasErrorIn(v value) bool {
 }
 
 func (d *decoder) findPool(r *routeDraft, f *configDraft, pools []string, refs map[core.PoolID]core.PoolRef) {
-	if !r.pool.written() || r.broken && r.rt.PoolID == "" {
+	if !r.pool.written() || (r.broken && r.rt.PoolID == "") {
 		if len(f.pools) == 1 {
 			r.rt.PoolID = f.pools[0].conf.ID
 			r.pool.setEffective(string(r.rt.PoolID))
@@ -270,8 +276,9 @@ func (d *decoder) bind(f *configDraft) {
 				d.fail(r.at, CodeTooMany, "", "%v", err)
 			}
 			l.conf.FieldNames = want
-			l.bound, l.rules = append(l.bound, bound), append(l.rules, r)
-			l.conf.NeedsSNI = l.conf.NeedsSNI || l.conf.Settings.Protocol == core.ServesTCP && route.NeedsHello(bound)
+			l.bound = append(l.bound, bound)
+			l.rules = append(l.rules, r)
+			l.conf.NeedsSNI = l.conf.NeedsSNI || (l.conf.Settings.Protocol == core.ServesTCP && route.NeedsHello(bound))
 		}
 	}
 }
@@ -363,7 +370,8 @@ type orderKind struct {
 // checkOrder warns about routes, and individual hosts, JSON values and networks of routes, that are shadowed by
 // earlier routes.
 func (f *configDraft) checkOrder(d *decoder) {
-	routes, kinds := make([]*core.Route, len(f.routes)), make([]int, len(f.routes))
+	routes := make([]*core.Route, len(f.routes))
+	kinds := make([]int, len(f.routes))
 	var numbers map[orderKind]int
 	for i, r := range f.routes {
 		routes[i] = &r.rt
@@ -399,7 +407,8 @@ func (f *configDraft) checkOrder(d *decoder) {
 		var last *routeDraft
 		for k := 0; by == nil && k < len(m.Hosts); k++ {
 			if t, _ := taker(i, m, m.Hosts[k], left); t != nil {
-				taken, last = append(taken, k), t
+				taken = append(taken, k)
+				last = t
 			}
 		}
 		if by == nil && len(taken) == len(m.Hosts) {
@@ -449,7 +458,8 @@ func (s listenerSet) without(t listenerSet) listenerSet {
 // config assembles the final configuration from the drafts.
 func (f *configDraft) config(digest core.Digest) *core.Config {
 	cfg := f.cfg // a copy, so that the result does not keep the drafts alive
-	cfg.Digest, cfg.Effective = digest, effective(f.at.effective)
+	cfg.Digest = digest
+	cfg.Effective = effective(f.at.effective)
 	cfg.Pools = slices.Grow(cfg.Pools, len(f.pools))
 	for _, p := range f.pools {
 		cfg.Pools = append(cfg.Pools, p.conf)

@@ -50,7 +50,8 @@ type Filter func(name string, read func(string) ([]byte, error), list bool) ([]b
 
 // LoadFiltered is like Load, but reads every file through filter, unless that is nil.
 func LoadFiltered(path string, filter Filter) (*core.Config, Diagnostics, error) {
-	w, texts := realSystem(filepath.Dir(path)), map[string][]byte{}
+	w := realSystem(filepath.Dir(path))
+	texts := map[string][]byte{}
 	w.read = filter.record(w.read, false, texts)
 	w.readLarge = filter.record(w.readLarge, true, texts)
 	text, err := filter.record(func(string) ([]byte, error) { return readMain(path) }, false, texts)(w.path(filepath.Base(path)))
@@ -107,7 +108,8 @@ func Parse(name string, text []byte) (*core.Config, Diagnostics) {
 func ParseEffective(name string, text []byte, dir string, variables map[string]string) (*core.Config, Diagnostics) {
 	w := realSystem(dir)
 	w.env = func(name string) (string, bool) { return cmp.Or(variables[name], "redacted"), true }
-	w.otel, w.ownIPs = nil, nil // the balancer may be on another machine
+	w.otel = nil // the balancer may be on another machine
+	w.ownIPs = nil
 	return parse(name, text, w)
 }
 

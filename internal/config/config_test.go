@@ -39,7 +39,8 @@ func read(t *testing.T, text string) *core.Config {
 
 func TestMinimalFileGetsAllDefaults(t *testing.T) {
 	cfg := read(t, `pools: { fn: { nodes: [ "B.internal:8080" ] } }`)
-	cfg.Digest, cfg.Effective = core.Digest{}, nil
+	cfg.Digest = core.Digest{}
+	cfg.Effective = nil
 	rt := &core.Route{Name: "fn", PoolID: "fn", Keys: []core.KeyProgram{{Text: "path", Ops: []core.KeyOp{{From: core.FromPath}}}}}
 	want := &core.Config{
 		Cluster: "roost",
@@ -105,7 +106,8 @@ admin: off
 log: { level: debug, format: json, access: /var/log/roost.log }
 `,
 	)
-	web, edge := &cfg.Listeners[0], &cfg.Listeners[1]
+	web := &cfg.Listeners[0]
+	edge := &cfg.Listeners[1]
 	check := func(what string, got, want any) {
 		t.Helper()
 		if !reflect.DeepEqual(got, want) {
@@ -161,7 +163,8 @@ func TestDigestDependsOnTextAndUsedVariables(t *testing.T) {
 		}
 		return cfg.Digest
 	}
-	plain, variable := `pools: { fn: { nodes: [ "a:1" ] } }`, `pools: { fn: { nodes: [ "${HOST}:1" ] } }`
+	plain := `pools: { fn: { nodes: [ "a:1" ] } }`
+	variable := `pools: { fn: { nodes: [ "${HOST}:1" ] } }`
 	if digest(plain, "a") != digest(plain, "b") || digest(plain, "a") == digest(plain+"\n", "a") {
 		t.Error("the digest of a file without variables must change with its text, and not with the environment")
 	}
@@ -196,7 +199,8 @@ func TestAFileMayHaveAHundredThousandHosts(t *testing.T) {
 	}
 	b.WriteString("- name: rest\n")
 	cfg := read(t, b.String())
-	web, api := &cfg.Listeners[0], &cfg.Listeners[1]
+	web := &cfg.Listeners[0]
+	api := &cfg.Listeners[1]
 	if n := len(cfg.Routes[0].Match.Hosts); n != 100_000 || web.ByHost == nil || web.ByHost != api.ByHost {
 		t.Errorf("got %d hosts and the indexes %p and %p, want 100000 hosts and one shared index", n, web.ByHost, api.ByHost)
 	}
@@ -296,7 +300,7 @@ func TestOversizedInputIsRejected(t *testing.T) {
 	} {
 		start := time.Now()
 		cfg, ds := parse("roost.yaml", []byte(text), testSystem(t))
-		if cfg != nil || len(ds) != 1 || ds[0].Code != CodeTooMany && ds[0].Code != CodeTooLarge {
+		if cfg != nil || len(ds) != 1 || (ds[0].Code != CodeTooMany && ds[0].Code != CodeTooLarge) {
 			t.Errorf("too many %s: diagnostics %v, want one error with code %s or %s", what, ds, CodeTooMany, CodeTooLarge)
 		}
 		t.Logf("%s: %v", what, time.Since(start))
@@ -316,7 +320,7 @@ func TestPipeIsReadAndDoesNotBlockWithoutWriter(t *testing.T) {
 	if err := syscall.Mkfifo(name, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if cfg, ds, err := Load(name); cfg != nil || err == nil && !ds.Failed() {
+	if cfg, ds, err := Load(name); cfg != nil || (err == nil && !ds.Failed()) {
 		t.Errorf("Load of a pipe without a writer = %v, %v, %v; want a failure", cfg, ds, err)
 	}
 	r, w, err := os.Pipe()
@@ -336,7 +340,8 @@ func TestPipeIsReadAndDoesNotBlockWithoutWriter(t *testing.T) {
 // Generated files may be one long line.
 func TestLongLinesDoNotTakeQuadraticTime(t *testing.T) {
 	const n = 30_000
-	good, bad := many(n, "10.0.0.1:%d,"), `"`+strings.ReplaceAll(many(n, "10.0.0.1:x%d,"), ",", `","`)+`"`
+	good := many(n, "10.0.0.1:%d,")
+	bad := `"` + strings.ReplaceAll(many(n, "10.0.0.1:x%d,"), ",", `","`) + `"`
 	start := time.Now()
 	cfg, ds := parse("roost.yaml", []byte("pools: { fn: { nodes: '10.0.0.2:0,"+good+"' } }"), testSystem(t))
 	if cfg != nil || len(ds) != 2 || ds[0].Col != 33 { // port 0, twice

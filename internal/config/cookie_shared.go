@@ -61,5 +61,5 @@ func poolsOfWiderHosts(pools map[cookieScope][]*core.Pool, scope cookieScope) (f
 
 func haveSameNodes(a, b *core.Pool) bool {
 	same := func(m, n core.Node) bool { return m.ID == n.ID && m.Addr == n.Addr }
-	return a == b || a.Service == b.Service && slices.Equal(a.Sources, b.Sources) && slices.EqualFunc(a.Intent.Nodes, b.Intent.Nodes, same)
+	return a == b || (a.Service == b.Service && slices.Equal(a.Sources, b.Sources) && slices.EqualFunc(a.Intent.Nodes, b.Intent.Nodes, same))
 }

@@ -134,12 +134,14 @@ func (d *decoder) report(v value, g Diagnostic, format string) {
 	if flag, ok := d.flags[n]; ok {
 		g.Path = flag.name
 		if flag.typed {
-			g.excerpt, g.Col = n.Value, 1+utf8.RuneCountInString(n.Value[:min(v.off, len(n.Value))])
+			g.excerpt = n.Value
+			g.Col = 1 + utf8.RuneCountInString(n.Value[:min(v.off, len(n.Value))])
 		}
 	} else if d.flags == nil {
 		g.File = d.file
 		if n != nil {
-			g.Line, g.Col = n.Line, n.Column+d.offsetInScalar(n, v.off)
+			g.Line = n.Line
+			g.Col = n.Column + d.offsetInScalar(n, v.off)
 		}
 	}
 	d.add(g)
@@ -274,7 +276,8 @@ func (d *decoder) section(v value, settings ...setting) {
 
 // readValue reads v as the value of s.
 func (s *setting) readValue(v value) {
-	v.kind, v.words = s.kind, s.keywords()
+	v.kind = s.kind
+	v.words = s.keywords()
 	s.reader()(v)
 }
 
@@ -321,7 +324,8 @@ func (d *decoder) readDefault(section value, s *setting) {
 			return
 		}
 	} else {
-		v.path, v.effective = join(section.path, s.name), section.effectiveEntry(nodes.key, nil)
+		v.path = join(section.path, s.name)
+		v.effective = section.effectiveEntry(nodes.key, nil)
 		if s.read == nil {
 			nodes.effective = v.effective
 		}
@@ -334,7 +338,8 @@ func (d *decoder) readDefault(section value, s *setting) {
 
 // knownMembers returns the members of a section, and reports those that are not among its settings.
 func (d *decoder) knownMembers(v value, settings []setting) []member {
-	taken, hints := map[string]bool{}, d.commaHints(v.n)
+	taken := map[string]bool{}
+	hints := d.commaHints(v.n)
 	return d.members(v, func(key value) bool {
 		if n, ok := declaredName(settings, key.n.Value); ok {
 			if taken[n] {
@@ -505,7 +510,8 @@ func (d *decoder) members(v value, known func(key value) bool) []member {
 	ms := make([]member, 0, len(v.n.Content)/2)
 	seen := map[string]int{}
 	for i := 0; i+1 < len(v.n.Content); i += 2 {
-		k, n := v.n.Content[i], v.n.Content[i+1]
+		k := v.n.Content[i]
+		n := v.n.Content[i+1]
 		key := value{n: k, path: v.path}
 		switch {
 		case k.Kind != yaml.ScalarNode:
@@ -540,7 +546,8 @@ func (d *decoder) eachEntry(v value, what string, most int, read func(key, val v
 		if !d.countBytes(m.key, m.key.n.Value) {
 			return
 		}
-		m.key.path, m.value.effective = m.value.path, v.effectiveMember(m.key.n.Value)
+		m.key.path = m.value.path
+		m.value.effective = v.effectiveMember(m.key.n.Value)
 		read(m.key, m.value)
 		d.expanded.noteSetting(m.value)
 	}
@@ -555,7 +562,8 @@ func (d *decoder) eachItem(v value, most int, read func(value)) {
 	if !v.written() {
 		return
 	}
-	if v.setEffectiveList(); isNull(v.n) {
+	v.setEffectiveList()
+	if isNull(v.n) {
 		return
 	}
 	if v.n.Kind != yaml.SequenceNode {
@@ -567,7 +575,9 @@ func (d *decoder) eachItem(v value, most int, read func(value)) {
 	}
 	for i, n := range v.n.Content {
 		item := d.value(n, v.itemPath(i))
-		item.kind, item.words, item.effective = v.kind, v.words, v.effectiveItem()
+		item.kind = v.kind
+		item.words = v.words
+		item.effective = v.effectiveItem()
 		read(item)
 	}
 }

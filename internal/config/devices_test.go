@@ -49,7 +49,9 @@ pools:
     moves: { rate: 500/s, every: 5m }
     source: 10.0.0.5, 2001:DB8::5
 `)
-	p, meters, l := cfg.Pools[0], cfg.Routes[4], cfg.Routes[5].Keys[0].Lookup
+	p := cfg.Pools[0]
+	meters := cfg.Routes[4]
+	l := cfg.Routes[5].Keys[0].Lookup
 	n := p.Intent.Nodes[0]
 	got := fmt.Sprintln(n.Addr, n.Public, n.Ports, p.UsedPorts, p.Health.Kind == core.HealthMQTT, p.Health.Port, *p.Settings.Source) +
 		fmt.Sprintln(meters.Port, meters.Keys[0].Lookup.Groups, l.URL, l.Timeout, l.Cache)
@@ -81,7 +83,8 @@ pools:
 
 func TestOnlyExplicitRateLimitsNewConnections(t *testing.T) {
 	const grace, day = 30 * time.Second, 24 * time.Hour
-	w, usual := testSystem(t), core.MoveSettings{Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: day}
+	w := testSystem(t)
+	usual := core.MoveSettings{Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: day}
 	for pool, want := range map[string]core.MoveSettings{
 		"":                                     {},
 		"owner: available":                     usual,

@@ -197,9 +197,11 @@ func excerptAround(line string, col int) (shown string, caret int) {
 	if col > shownBefore {
 		from = col - shownBefore
 	}
-	shown, caret = string(runes[from:to]), col-from
+	shown = string(runes[from:to])
+	caret = col - from
 	if from > 0 {
-		shown, caret = "..."+shown, caret+3
+		shown = "..." + shown
+		caret = caret + 3
 	}
 	if to < len(runes) {
 		shown += "..."

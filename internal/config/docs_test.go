@@ -20,7 +20,8 @@ func TestReferenceListsEverySetting(t *testing.T) {
 	}
 	doc := string(text)
 	for part, want := range map[string]string{"settings": settingsDoc(), "codes": codesDoc(t)} {
-		open, end := "<!-- "+part+": made by go test ./internal/config -update -->\n", "<!-- end of "+part+" -->"
+		open := "<!-- " + part + ": made by go test ./internal/config -update -->\n"
+		end := "<!-- end of " + part + " -->"
 		before, rest, ok := strings.Cut(doc, open)
 		got, after, ok2 := strings.Cut(rest, end)
 		if !ok || !ok2 {

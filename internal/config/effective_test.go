@@ -52,7 +52,9 @@ func roundTrip(cfg *core.Config, w system) string {
 // meaning returns a copy of cfg without the fields that record its origin.
 func meaning(cfg *core.Config) *core.Config {
 	c := *cfg
-	c.Digest, c.Effective, c.Files = core.Digest{}, nil, nil
+	c.Digest = core.Digest{}
+	c.Effective = nil
+	c.Files = nil
 	c.FileSums = nil
 	c.Texts = nil
 	c.Variables = nil
@@ -125,7 +127,8 @@ func TestEffectiveConfigurationOfPartialFilesRoundTrips(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	taken, rng := 0, rand.New(rand.NewPCG(1, 2))
+	taken := 0
+	rng := rand.New(rand.NewPCG(1, 2))
 	for range 200 {
 		var doc yaml.Node
 		if err := yaml.Load(text, &doc); err != nil {

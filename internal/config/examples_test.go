@@ -218,7 +218,8 @@ func routeRequest(t *testing.T, cfg *core.Config, listener, method, host, target
 			field, value, _ := strings.Cut(f, ": ")
 			for i, w := range l.FieldNames {
 				if strings.EqualFold(w, field) {
-					r.Fields[i], r.Present = value, r.Present|1<<i
+					r.Fields[i] = value
+					r.Present = r.Present | 1<<i
 				}
 			}
 		}

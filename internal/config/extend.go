@@ -68,7 +68,7 @@ func followsAnnounced(r *core.Route) bool {
 
 // matchesAll reports whether m matches all requests of its clients.
 func matchesAll(m *core.Match) bool {
-	return m.Conditions()&^(core.MatchPath|core.MatchClient) == 0 && (len(m.Paths) == 0 || len(m.Paths[0].Segments) == 1 && m.Paths[0].Segments[0].Rest)
+	return m.Conditions()&^(core.MatchPath|core.MatchClient) == 0 && (len(m.Paths) == 0 || (len(m.Paths[0].Segments) == 1 && m.Paths[0].Segments[0].Rest))
 }
 
 // Extended is a configuration with announced services.
@@ -171,12 +171,14 @@ func (c checker) Add(app apps.Application) string {
 	cfg := c.base.cfg
 	rule, _ := c.base.rules.Find(app.Domains[0])
 	pool := cfg.Announced[rule].Pool
-	pool.ID, pool.Announced = core.PoolID(app.Name), true
+	pool.ID = core.PoolID(app.Name)
+	pool.Announced = true
 	if app.Protocol == "h2c" {
 		if pool.Settings.SendProxy != 0 || pool.Settings.TLS != nil {
 			return "h2c cannot be used, because the pool of the matching rule sets tls or send_proxy"
 		}
-		pool.Settings.Protocol, pool.Health.Protocol = core.ProtocolH2C, core.ProtocolH2C
+		pool.Settings.Protocol = core.ProtocolH2C
+		pool.Health.Protocol = core.ProtocolH2C
 	}
 	routes, why := c.base.routesOf(app)
 	if why != "" {
@@ -202,7 +204,8 @@ func (c checker) Add(app apps.Application) string {
 		}
 	}
 	maps.Copy(c.want, want)
-	c.pools, c.routes = append(c.pools, announcedPool{pool, rule}), append(c.routes, routes...)
+	c.pools = append(c.pools, announcedPool{pool, rule})
+	c.routes = append(c.routes, routes...)
 	return ""
 }
 
@@ -241,9 +244,11 @@ func (b *Base) routesOf(app apps.Application) (routes []announcedRoute, why stri
 			takers = append(takers, &listenerDraft{conf: *b.listeners[name].Listener})
 		}
 		// This decoder has no access to files or the environment.
-		d, r := &decoder{valuesLeft: maxValues, bytesLeft: maxText}, &routeDraft{at: value{n: text, effective: &yaml.Node{}}}
+		d := &decoder{valuesLeft: maxValues, bytesLeft: maxText}
+		r := &routeDraft{at: value{n: text, effective: &yaml.Node{}}}
 		r.read(d, r.at)
-		if d.checkListeners(r, takers); d.found.Failed() {
+		d.checkListeners(r, takers)
+		if d.found.Failed() {
 			errs, _ := d.found.Mistakes()
 			return nil, errs[0].Message
 		}
@@ -261,7 +266,8 @@ func (x *Extended) Config() *core.Config {
 		return x.base.cfg
 	}
 	cfg := *x.base.cfg
-	cfg.Pools, cfg.Listeners = slices.Clone(cfg.Pools), slices.Clone(cfg.Listeners)
+	cfg.Pools = slices.Clone(cfg.Pools)
+	cfg.Listeners = slices.Clone(cfg.Listeners)
 	refs := map[core.PoolID]core.PoolRef{}
 	for i := range x.pools {
 		refs[x.pools[i].ID] = core.PoolRef(len(cfg.Pools))
@@ -276,7 +282,8 @@ func (x *Extended) Config() *core.Config {
 				var bound *core.Route
 				bound, l.FieldNames, _ = route.Bind(&r.Route, slices.Clip(l.FieldNames)) // Add checked that there is room
 				bound.Pool = refs[r.PoolID]
-				routes, all[j] = append(routes, bound), cmp.Or(all[j], bound)
+				routes = append(routes, bound)
+				all[j] = cmp.Or(all[j], bound)
 			}
 		}
 		if len(routes) > 0 {
@@ -314,8 +321,10 @@ func (x *Extended) Effective() []byte {
 		}
 		added = append(added, r)
 	}
-	routes, pools := memberNode(root, "routes", yaml.SequenceNode), memberNode(root, "pools", yaml.MappingNode)
-	routes.Style, routes.Content = 0, slices.Insert(routes.Content, len(routes.Content)-len(x.base.fallbacks), added...)
+	routes := memberNode(root, "routes", yaml.SequenceNode)
+	pools := memberNode(root, "pools", yaml.MappingNode)
+	routes.Style = 0
+	routes.Content = slices.Insert(routes.Content, len(routes.Content)-len(x.base.fallbacks), added...)
 	for i := range x.pools {
 		p := &x.pools[i]
 		rule := *rules[p.rule] // a copy, because memberNode adds a missing pool

@@ -216,7 +216,8 @@ func checkEffectiveConfiguration(t *testing.T, x *Extended) {
 }
 
 func TestTheOrderOfAnnouncementsDoesNotMatter(t *testing.T) {
-	base, rnd := baseOf(t, announcingConfig), rand.New(rand.NewPCG(1, 2))
+	base := baseOf(t, announcingConfig)
+	rnd := rand.New(rand.NewPCG(1, 2))
 	one := func(words ...string) string { return words[rnd.IntN(len(words))] }
 	domain := func() string {
 		return one("a.example.com", "b.example.com", "*.c.example.com", "pay.example.com", "a.internal", "a.org")
@@ -331,7 +332,11 @@ func FuzzAnnouncement(f *testing.F) {
 	f.Fuzz(func(t *testing.T, name, domain, protocol, key, addr string) {
 		all := announcers("3 shop shop.example.com", "7 x x")
 		a := &all[1].Services[0]
-		a.Service, a.Domains, a.Protocol, a.Key, a.Addr = core.ServiceID(name), []string{domain, domain}, protocol, key, addr
+		a.Service = core.ServiceID(name)
+		a.Domains = []string{domain, domain}
+		a.Protocol = protocol
+		a.Key = key
+		a.Addr = addr
 		x := base.Extend(all)
 		if len(x.Nodes["shop"]) == 0 {
 			t.Error("the fuzzed announcement displaced the valid service shop")

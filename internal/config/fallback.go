@@ -17,7 +17,8 @@ func (p *poolDraft) fallbackSetting(d *decoder) setting {
 		case p.conf.ID == "":
 			d.fail(v, CodeValue, "write try or refuse", "announced services cannot fall back to a pool")
 		case d.isName(v, text):
-			p.fallback, s.Fallback = v, core.PoolID(text)
+			p.fallback = v
+			s.Fallback = core.PoolID(text)
 		}
 	}, doc: "What happens while no node is healthy. `try` uses the unhealthy ones, because the health check may be wrong. `refuse` answers 503 or closes the connection. A pool's name sends new requests and connections there; they stay until they end. If a failed check means the wrong node, such as a read-only replica, set `health.must_pass`."}
 }
@@ -27,10 +28,12 @@ func (d *decoder) checkFallbacks(f *configDraft) {
 	if !slices.ContainsFunc(f.pools, func(p *poolDraft) bool { return p.conf.Settings.Fallback != "" }) {
 		return
 	}
-	pools, routes := map[core.PoolID]*poolDraft{}, map[core.PoolID][]*routeDraft{}
+	pools := map[core.PoolID]*poolDraft{}
+	routes := map[core.PoolID][]*routeDraft{}
 	known := []string{"try", "refuse"}
 	for _, p := range f.pools {
-		pools[p.conf.ID], known = p, append(known, string(p.conf.ID))
+		pools[p.conf.ID] = p
+		known = append(known, string(p.conf.ID))
 	}
 	for _, r := range f.routes {
 		routes[r.rt.PoolID] = append(routes[r.rt.PoolID], r)

@@ -129,12 +129,14 @@ func fromFlags(f Flags, w system) (*core.Config, Diagnostics) {
 	d := &decoder{system: w, valuesLeft: maxValues, bytesLeft: maxText, source: core.Source{Kind: "flag"}, digest: sha256.New(), flags: map[*yaml.Node]flagOrigin{}}
 	fmt.Fprintf(d.digest, "%#v", f)
 	if (f.TLSCert == "") != (f.TLSKey == "") {
-		given, missing := "--tls-cert", "--tls-key"
+		given := "--tls-cert"
+		missing := "--tls-key"
 		if f.TLSCert == "" {
 			given, missing = missing, given
 		}
 		d.add(Diagnostic{Code: CodeMissing, Path: given, Message: "needs " + missing + " too"})
-		f.TLSCert, f.TLSKey = "", ""
+		f.TLSCert = ""
+		f.TLSKey = ""
 	}
 	d.checkACMEFlags(&f)
 	return d.decode(d.document(f))
@@ -188,7 +190,9 @@ func (d *decoder) document(f Flags) *yaml.Node {
 		return l
 	}
 
-	f.Listen, f.Nodes, f.Join = splitFlagLists(f.Listen), splitFlagLists(f.Nodes), splitFlagLists(f.Join)
+	f.Listen = splitFlagLists(f.Listen)
+	f.Nodes = splitFlagLists(f.Nodes)
+	f.Join = splitFlagLists(f.Join)
 	listeners := block("--listen")
 	if len(f.Listen) == 0 {
 		f.Listen = []string{":8080"}
@@ -232,7 +236,8 @@ func (d *decoder) document(f Flags) *yaml.Node {
 	}
 	var acme *yaml.Node
 	if f.ACME != "" {
-		names, email := list("--acme-names"), text("--acme", f.ACME)
+		names := list("--acme-names")
+		email := text("--acme", f.ACME)
 		for _, name := range splitFlagLists(f.ACMENames) {
 			names.Content = append(names.Content, text("--acme-names", name))
 		}
@@ -258,9 +263,12 @@ func (d *decoder) document(f Flags) *yaml.Node {
 	if f.AdminCleartext {
 		adminTLS = text("--admin-cleartext", off)
 	}
-	routes, pools, services := (*yaml.Node)(nil), (*yaml.Node)(nil), (*yaml.Node)(nil)
+	routes := (*yaml.Node)(nil)
+	pools := (*yaml.Node)(nil)
+	services := (*yaml.Node)(nil)
 	if f.Command != nil {
-		command, environment := list("command"), list("--env")
+		command := list("command")
+		environment := list("--env")
 		for _, argument := range f.Command {
 			command.Content = append(command.Content, text("command", argument))
 		}

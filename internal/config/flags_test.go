@@ -36,7 +36,8 @@ log: { access: stdout, level: debug, format: json }
 	if got.Digest == want.Digest || got.Digest == (core.Digest{}) {
 		t.Errorf("digest of the flags = %v, want one that is neither zero nor that of the file", got.Digest)
 	}
-	got.Digest, got.Files = want.Digest, want.Files
+	got.Digest = want.Digest
+	got.Files = want.Files
 	for i := range want.Pools[0].Intent.Nodes {
 		want.Pools[0].Intent.Nodes[i].Sources = []core.Source{{Kind: "flag"}}
 	}

@@ -55,7 +55,7 @@ func FuzzParse(f *testing.F) {
 			}
 		}
 		again, ds2 := parse("roost.yaml", text, w)
-		if (again == nil) != (cfg == nil) || len(ds2) != len(ds) || cfg != nil && again.Digest != cfg.Digest {
+		if (again == nil) != (cfg == nil) || len(ds2) != len(ds) || (cfg != nil && again.Digest != cfg.Digest) {
 			t.Fatal("parsing the same text twice gave different results")
 		}
 	})

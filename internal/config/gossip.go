@@ -121,7 +121,8 @@ func (g *gossipDraft) readMember(d *decoder, v value, conf *core.Gossip) {
 	name := nameOf(d.machine)
 	if name == "" {
 		if d.flags != nil {
-			v.path, v.parent = "--member", nil
+			v.path = "--member"
+			v.parent = nil
 		}
 		d.fail(v, CodeMissing, "", "this machine has no host name, so the balancer needs an explicit name")
 		return
@@ -133,7 +134,7 @@ func (g *gossipDraft) readMember(d *decoder, v value, conf *core.Gossip) {
 // nameOf converts a host name to a name that isName accepts. It returns "" if nothing is left.
 func nameOf(host string) string {
 	name := strings.Map(func(r rune) rune {
-		if r == '.' || r == '-' || r < 0x80 && isWordByte(byte(r)) {
+		if r == '.' || r == '-' || (r < 0x80 && isWordByte(byte(r))) {
 			return r
 		}
 		return '-'
@@ -254,7 +255,8 @@ func (g *gossipDraft) check(d *decoder, cfg *core.Config) {
 	if g.keyed || shared(cfg.Store) || hasBucket(&cfg.Gossip) || cfg.Store == "" {
 		return
 	}
-	at, fix := g.at, "make one with '(umask 077; roost keygen > gossip.key)', copy the file to every balancer, and write key: gossip.key"
+	at := g.at
+	fix := "make one with '(umask 077; roost keygen > gossip.key)', copy the file to every balancer, and write key: gossip.key"
 	if d.flags != nil {
 		fix = "make one with '(umask 077; roost keygen > gossip.key)', copy the file to every balancer, and give --gossip-key gossip.key"
 	}

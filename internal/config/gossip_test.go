@@ -13,7 +13,8 @@ import (
 const onePool = "\npools: { fn: { nodes: [ 'a:1' ] } }\n"
 
 func TestGossipIsOffUntilConfigured(t *testing.T) {
-	one, two := core.Secret(bytes.Repeat([]byte{1}, 32)), core.Secret(bytes.Repeat([]byte{2}, 32))
+	one := core.Secret(bytes.Repeat([]byte{1}, 32))
+	two := core.Secret(bytes.Repeat([]byte{2}, 32))
 	both := []core.Secret{one, two}
 	for text, want := range map[string]core.Gossip{
 		"":            {},
@@ -74,7 +75,8 @@ func TestGossipKeyChangeTriggersReload(t *testing.T) {
 }
 
 func TestGossipKeysAreReadInAnyEncoding(t *testing.T) {
-	one, two := gossipKey(1), gossipKey(2)
+	one := gossipKey(1)
+	two := gossipKey(2)
 	for name, text := range map[string][]byte{
 		"a leading BOM":   []byte("\ufeff" + one + "\n" + two),
 		"UTF-16":          utf16LE(one + "\r\n" + two + "\r\n"),

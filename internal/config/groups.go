@@ -106,7 +106,8 @@ func (r *groupsReader) next() bool {
 			continue
 		}
 		if !r.begun && groupHeader.MatchString(r.name) && clientHeader.MatchString(r.group) {
-			r.swapped, r.name, r.group = true, r.group, r.name
+			r.swapped = true
+			r.name, r.group = r.group, r.name
 		}
 		header := !r.begun && clientHeader.MatchString(r.name) && groupHeader.MatchString(r.group)
 		r.begun = true

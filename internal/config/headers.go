@@ -57,7 +57,8 @@ func (r *routeDraft) scope() (sc route.Scope) {
 	for _, k := range r.rt.Keys {
 		for _, op := range k.Ops {
 			if op.From == core.FromJWT && sc.Token == nil {
-				sc.Token, sc.Verify = &core.KeyOp{From: op.Token.From, Name: op.Token.Name, Field: op.Field}, op.Verify
+				sc.Token = &core.KeyOp{From: op.Token.From, Name: op.Token.Name, Field: op.Field}
+				sc.Verify = op.Verify
 			}
 		}
 	}

@@ -30,7 +30,8 @@ func (p *poolReader) healthSettings(d *decoder) []setting {
 }
 
 func (p *poolReader) readHealth(d *decoder, v value) {
-	h, at := &p.conf.Health, &p.probe
+	h := &p.conf.Health
+	at := &p.probe
 	d.section(v, d.declareOnce(p, "health", p.healthSettings)...)
 	if d.collect != nil {
 		return
@@ -103,7 +104,8 @@ func (p *poolDraft) probeSettings(d *decoder, at *probeValues) (probe, host, exp
 			d.fail(v, CodeValue, "write it percent-encoded", "%s is not a valid request path", quoted(text))
 		default:
 			d.advise(v, CodeValue, cmp.Or(variableAdvice(text), semicolonAdvice(text)))
-			h.Kind, h.Path = core.HealthHTTP, text
+			h.Kind = core.HealthHTTP
+			h.Path = text
 		}
 	}, doc: "The kind of health check. `tcp` opens a connection to the node. `mqtt` sends a CONNECT without a client ID, which a broker must refuse before any login. A broker that does not gets an anonymous login with a clean session instead. Any CONNACK passes, so it detects a hung broker and needs no account. NanoMQ keeps one session from the check, and needs `tcp` if it forbids anonymous logins. A path such as `/healthz` is requested with GET. `none` relies on requests alone. `/grpc.health.v1.Health/Check` calls the gRPC health service over HTTP/2; add `?service=NAME` to check one service. The default is `tcp`, because it works with every server; a path detects more. In a pool with `service` it is `none`; the service's `ready.http` checks its instances."}.storeIn(&at.probe)
 	host = setting{name: "host", kind: "host", read: func(v value) {

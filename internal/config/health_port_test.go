@@ -38,7 +38,8 @@ func TestNoSettingShowsThePasswordOfAURL(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w, seen := testSystem(t), map[string]bool{}
+	w := testSystem(t)
+	seen := map[string]bool{}
 	for _, at := range regexp.MustCompile(`(?m)^[^#\n]*?(\w+): +([^\s\[{"#,]+|"[^"\n]*")`).FindAllSubmatchIndex(full, -1) {
 		name := string(full[at[2]:at[3]])
 		if seen[name] {

@@ -23,7 +23,8 @@ func (p *poolDraft) keepsSetting(d *decoder) setting {
 	read := s.reader()
 	s.nested = true
 	s.read = func(v value) {
-		if p.keeps = v; v.written() {
+		p.keeps = v
+		if v.written() {
 			read(v)
 		}
 	}
@@ -182,7 +183,7 @@ func (f *configDraft) omitsKey(r *routeDraft) bool {
 // still drops the path, or it would learn all IDs from the one node that serves the URL that creates them.
 func (d *decoder) resolveOmittedKey(r *routeDraft, p *core.Pool, others []*routeDraft) {
 	keeps := p.Settings.Keeps
-	if keeps != core.KeepsSessions && keeps != core.KeepsConversations || p.Intent.Policy.Owner != core.Shared {
+	if (keeps != core.KeepsSessions && keeps != core.KeepsConversations) || p.Intent.Policy.Owner != core.Shared {
 		return
 	}
 	implies := func(other *routeDraft) bool {
@@ -196,7 +197,8 @@ func (d *decoder) resolveOmittedKey(r *routeDraft, p *core.Pool, others []*route
 		r.inheritKey(others)
 	case !slices.ContainsFunc(others, hasKey) || d.found.Failed():
 	case keeps == core.KeepsSessions:
-		if r.inheritKey(others); r.rt.Keys == nil {
+		r.inheritKey(others)
+		if r.rt.Keys == nil {
 			d.warn(r.at, CodeKeeps, advice, "the route has no key and its pool keeps sessions, so its requests go to any node")
 		}
 	default:
@@ -234,7 +236,7 @@ func hashesClients(rt *core.Route) bool {
 // keepClients sets KeepsClients in a pool that keeps a cache only by default.
 func (p *poolDraft) keepClients() {
 	s := &p.conf.Settings
-	if s.KeepsClients || s.Keeps != core.KeepsCache || p.keeps.written() || p.spread.isExplicit() && !s.NoSpread {
+	if s.KeepsClients || s.Keeps != core.KeepsCache || p.keeps.written() || (p.spread.isExplicit() && !s.NoSpread) {
 		return
 	}
 	s.KeepsClients = true

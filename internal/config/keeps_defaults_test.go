@@ -9,7 +9,8 @@ import (
 )
 
 func describeTimes(p *core.Pool) string {
-	s, h := &p.Settings, &p.Health
+	s := &p.Settings
+	h := &p.Health
 	return fmt.Sprintf("head=%v body=%v queue=%d/%v check=%v/%v rise=%d", s.HeadTimeout, s.BodyTimeout, s.QueueLen, s.QueueTimeout, h.Timeout, h.Interval, h.Rise)
 }
 

@@ -80,7 +80,8 @@ func (r *routeDraft) readKey(d *decoder, v value, pathOK bool) {
 				if err != nil {
 					d.failSyntax(v, CodeKey, err)
 				}
-				sc.Token, token = op, v
+				sc.Token = op
+				token = v
 			}
 		}, doc: "Where the JWT for `jwt:CLAIM` is. The default is `Authorization: Bearer`."},
 		setting{name: "verify", kind: "files", read: func(v value) {
@@ -104,7 +105,9 @@ func (r *routeDraft) readKey(d *decoder, v value, pathOK bool) {
 	if k == nil {
 		return
 	}
-	k.Lookup, k.Decode, k.Lower = lookup, decode, lower
+	k.Lookup = lookup
+	k.Decode = decode
+	k.Lower = lower
 	if hasPart(k, core.FromConversation) && (regex != nil || lookup != nil || decode || lower) {
 		d.fail(from, CodeConflict, "remove regex, look_up, decode and lower", "conversation yields a hash, not the text of the message, so it cannot be transformed or looked up")
 	}

@@ -53,7 +53,8 @@ func (l *listenerDraft) read(d *decoder, v value) {
 	all := []setting{
 		{name: "service", kind: "name of a service", read: func(v value) {
 			if text, ok := d.text(v); ok && d.isName(v, text) {
-				l.service, l.conf.Service = v, core.ServiceID(text)
+				l.service = v
+				l.conf.Service = core.ServiceID(text)
 			}
 		}, doc: "The program in `services` that accepts connections here by itself, so that no proxy is in the way. It can only be combined with `address`; routes, TLS and the like need a pool."},
 		choice(d, "protocol", "http", []string{"http", "tcp"}, []core.ListenProtocol{core.ServesHTTP, core.ServesTCP}, &s.Protocol,
@@ -61,7 +62,9 @@ func (l *listenerDraft) read(d *decoder, v value) {
 		{name: "address", kind: "host:port, :port, [v6]:port or unix:/path", def: ":8080", read: func(v value) {
 			if text, ok := d.text(v); ok {
 				if a, ok := d.address(v, text, forListening); ok {
-					l.conf.Address, l.address, l.parsed = a.text, v, a
+					l.conf.Address = a.text
+					l.address = v
+					l.parsed = a
 					v.setEffective(a.text)
 				}
 			}
@@ -134,14 +137,16 @@ const auto = "auto"
 // matched keyword.
 func orWords(s setting, take func(word string), words ...string) setting {
 	read := s.reader()
-	s.kind, s.words = s.kind+", or "+strings.Join(words, " or "), words
+	s.kind = s.kind + ", or " + strings.Join(words, " or ")
+	s.words = words
 	s.read = func(v value) {
 		word, ok := findWord(words, trimBlank(v.n.Value))
 		if !ok || v.n.Kind != yaml.ScalarNode {
 			read(v)
 			return
 		}
-		if v.setEffective(word); take != nil {
+		v.setEffective(word)
+		if take != nil {
 			take(word)
 		}
 	}
@@ -179,7 +184,8 @@ func (l *listenerDraft) httpOnly(d *decoder, s setting) setting {
 // readLimits declares a listener's limits on clients.
 func (d *decoder) readLimits(v value, s *core.ListenerSettings, maxBody *int64, http func(setting) setting) {
 	const day = 24 * time.Hour
-	head, record := int64(s.MaxHead), int64(0)
+	head := int64(s.MaxHead)
+	record := int64(0)
 	var idleValue value
 	idle := d.durationOrOff("idle_timeout", "620s", time.Millisecond, day, &s.IdleTimeout, "How long a connection may be idle between two requests. The default is longer than balancers in front keep their connections (AWS 60 s, Google 600 s): if both sides close at the same moment, a request is lost. An idle connection is very cheap for Roost. With `protocol: tcp`, how long no data may pass in either direction; only there can it be `off`, which is the default.")
 	sendTimeout := "60s"
@@ -203,7 +209,8 @@ func (d *decoder) readLimits(v value, s *core.ListenerSettings, maxBody *int64, 
 	if s.Protocol == core.ServesHTTP && s.IdleTimeout == 0 && idleValue.isExplicit() && !d.hasErrorIn(v) {
 		d.fail(idleValue, CodeConflict, "write a duration of up to 24h", "idle_timeout can be off only with protocol: tcp")
 	}
-	s.MaxHead, s.MaxRecord = int(head), int(record%(16<<10))
+	s.MaxHead = int(head)
+	s.MaxRecord = int(record % (16 << 10))
 }
 
 func (l *listenerDraft) readTLS(d *decoder, v value) {
@@ -218,7 +225,8 @@ func (l *listenerDraft) readTLS(d *decoder, v value) {
 	default:
 		before := d.found.count(Error)
 		l.conf.TLS = &core.TLS{}
-		if d.readTLS(v, l.conf.TLS); !hasCertificates(l.conf.TLS) && d.found.count(Error) == before {
+		d.readTLS(v, l.conf.TLS)
+		if !hasCertificates(l.conf.TLS) && d.found.count(Error) == before {
 			d.fail(v, CodeMissing, "", "TLS needs acme: EMAIL, or certificates: [ { cert: FILE, key: FILE } ]")
 		}
 	}

@@ -31,7 +31,7 @@ func (d *decoder) load(text []byte) *yaml.Node {
 		return nil
 	}
 	var doc, next yaml.Node
-	if err := l.Load(&doc); err == io.EOF || err == nil && (len(doc.Content) != 1 || doc.Content[0].ShortTag() == "!!null") {
+	if err := l.Load(&doc); err == io.EOF || (err == nil && (len(doc.Content) != 1 || doc.Content[0].ShortTag() == "!!null")) {
 		d.add(Diagnostic{Code: CodeMissing, File: d.file, Message: "the file is empty", Fix: `it needs at least a pool, as in "pools: { fn: { nodes: [ \"10.0.0.11:8080\" ] } }"`})
 		return nil
 	} else if err != nil {
@@ -86,7 +86,9 @@ func (d *decoder) newLoader(text []byte) *yaml.Loader {
 // every request.
 func (d *decoder) noteFiles() *[]string {
 	var named []string
-	read, readLarge, stat := d.read, d.readLarge, d.stat
+	read := d.read
+	readLarge := d.readLarge
+	stat := d.stat
 	d.readLarge = func(path string) ([]byte, error) { named = append(named, path); return readLarge(path) }
 	d.read = func(path string) ([]byte, error) { named = append(named, path); return read(path) }
 	d.stat = func(path string) (fs.FileInfo, error) {
@@ -114,7 +116,9 @@ func (d *decoder) checkText(text []byte) bool {
 	for i, l := range d.lines {
 		d.lines[i] = strings.TrimSuffix(l, "\r")
 	}
-	marks, line, col := 0, 1, 1
+	marks := 0
+	line := 1
+	col := 1
 	for i := 0; i < len(text); {
 		r, size := utf8.DecodeRune(text[i:])
 		if why := forbiddenRuneReason(r, size, text[i:]); why != "" {
@@ -127,7 +131,8 @@ func (d *decoder) checkText(text []byte) bool {
 			marks++
 		}
 		if r == '\n' {
-			line, col = line+1, 1
+			line = line + 1
+			col = 1
 		}
 	}
 	if marks > maxMarks {
@@ -150,7 +155,7 @@ func forbiddenRuneReason(r rune, size int, text []byte) string {
 		return fmt.Sprintf("the character %U is an ambiguous line ending; remove it", r)
 	case r == 0xfeff:
 		return "there is a byte order mark in the middle of the file; remove it"
-	case r < ' ' && r != '\t' && r != '\n' && r != '\r' || 0x7f <= r && r <= 0x9f || r == 0xfffe || r == 0xffff:
+	case (r < ' ' && r != '\t' && r != '\n' && r != '\r') || (0x7f <= r && r <= 0x9f) || r == 0xfffe || r == 0xffff:
 		return fmt.Sprintf("the control character %U is not allowed in YAML; remove it", r)
 	}
 	return ""
@@ -171,7 +176,8 @@ func (d *decoder) syntax(err error) {
 				mark = le.ContextMark
 			}
 		}
-		g.Line, g.Col = min(mark.Line, len(d.lines)), mark.Column
+		g.Line = min(mark.Line, len(d.lines))
+		g.Col = mark.Column
 	}
 	if d.lookalikeBefore(g.Line) {
 		return

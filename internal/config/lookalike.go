@@ -90,7 +90,8 @@ func (d *decoder) lookalikeBefore(last int) bool {
 // bare returns a YAML line without its comment, and with each quoted byte replaced by x.
 func bare(line string) string {
 	b := []byte(line)
-	quote, before := byte(0), byte(' ')
+	quote := byte(0)
+	before := byte(' ')
 	for i, c := range b {
 		switch {
 		case quote != 0:

@@ -176,7 +176,7 @@ func (m thisMachine) reaches(host, bound string) bool {
 		return host == "" || host == "localhost" || host == m.name || ip.IsLoopback() || slices.Contains(m.ownIPs(), ip)
 	}
 	// A dial to localhost tries both loopback addresses, but a listener binds only the IPv4 one.
-	return host == bound || host == "localhost" && (bound == "127.0.0.1" || bound == "::1") || host == "127.0.0.1" && bound == "localhost"
+	return host == bound || (host == "localhost" && (bound == "127.0.0.1" || bound == "::1")) || (host == "127.0.0.1" && bound == "localhost")
 }
 
 // splitAddress splits a canonical address. For a unix socket, port is the whole address.

@@ -81,7 +81,9 @@ func TestRoutesShareOneCopyOfAFile(t *testing.T) {
 }
 
 func TestLoadRecordsTheSumsOfItsFiles(t *testing.T) {
-	dir, text, page := t.TempDir(), fileWithRoutes(routeShapes()["shared file"], 2), []byte("gone")
+	dir := t.TempDir()
+	text := fileWithRoutes(routeShapes()["shared file"], 2)
+	page := []byte("gone")
 	for name, data := range map[string][]byte{"roost.yaml": text, "gone.html": page} {
 		if err := os.WriteFile(filepath.Join(dir, name), data, 0o600); err != nil {
 			t.Fatal(err)
@@ -102,7 +104,8 @@ func TestLoadRecordsTheSumsOfItsFiles(t *testing.T) {
 
 func TestListenersShareAPathIndex(t *testing.T) {
 	cfg, _ := loadRoutes(t, fileWithRoutes(routeShapes()["capture"], 100))
-	web, inner := &cfg.Listeners[0], &cfg.Listeners[1]
+	web := &cfg.Listeners[0]
+	inner := &cfg.Listeners[1]
 	if web.ByPath == nil || web.ByPath != inner.ByPath {
 		t.Fatalf("the listeners have the path indexes %p and %p, want one shared index", web.ByPath, inner.ByPath)
 	}

@@ -46,7 +46,8 @@ func (r *routeDraft) matchSettings(d *decoder) []setting {
 func (r *routeDraft) readPaths(d *decoder, v value) (ok bool) {
 	r.http = append(r.http, reference{v, "path"})
 	r.paths = v
-	m, before := &r.rt.Match, d.found.count(Error)
+	m := &r.rt.Match
+	before := d.found.count(Error)
 	ok = true
 	read := func(v value) {
 		text, written := d.text(v)
@@ -139,7 +140,8 @@ func (r *routeDraft) readParam(d *decoder, key, v value) {
 
 // condition reads the required value of a header field or query parameter.
 func (d *decoder) condition(v value, name, kind string) (m core.FieldMatch, ok bool) {
-	m.Name, v.kind = name, kind
+	m.Name = name
+	v.kind = kind
 	if isNull(v.n) {
 		v.setEffectiveNull()
 		return m, true
@@ -148,7 +150,8 @@ func (d *decoder) condition(v value, name, kind string) (m core.FieldMatch, ok b
 	switch {
 	case !ok || lowerASCII(m.Exact) != "false":
 	case v.n.ShortTag() == "!!bool":
-		m.Exact, m.Absent = "", true
+		m.Exact = ""
+		m.Absent = true
 		v.setEffective("false")
 	case v.effective != nil:
 		v.effective.Tag = "!!str" // keeps the quotes

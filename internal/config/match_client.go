@@ -64,7 +64,7 @@ func hiddenClientsAdvice(l *core.Listener, m *core.Match) advice {
 	addr, _ := netip.ParseAddr(host)
 	isLocal := host == "localhost" || addr.IsLoopback()
 	matchesLocal := route.MatchesClient(m, netip.IPv6Loopback()) || slices.ContainsFunc(m.Clients, netip.MustParsePrefix("127.0.0.0/8").Overlaps)
-	if !isLocal || matchesLocal || len(l.Settings.Trust) > 0 && l.Settings.Protocol == core.ServesHTTP {
+	if !isLocal || matchesLocal || (len(l.Settings.Trust) > 0 && l.Settings.Protocol == core.ServesHTTP) {
 		return advice{}
 	}
 	fix := "if a proxy is in front, add its address to the listener's trusted_proxies"

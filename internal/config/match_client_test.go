@@ -42,7 +42,7 @@ func TestDiagnosticsOfClientConditions(t *testing.T) {
 		{raw, office + ", { respond: 503 }", "respond applies only to HTTP"},
 	} {
 		_, diags := parseWithClients(c.listeners, c.routes)
-		if len(diags) != min(len(c.want), 1) || len(diags) > 0 && !strings.Contains(diags[0].String(), c.want) {
+		if len(diags) != min(len(c.want), 1) || (len(diags) > 0 && !strings.Contains(diags[0].String(), c.want)) {
 			t.Errorf("listeners %s, routes %s: diagnostics %v, want %q", c.listeners, c.routes, diags, c.want)
 		}
 	}

@@ -49,7 +49,8 @@ func (r *routeDraft) readMember(d *decoder, key, v value) {
 // readMemberValue adds one alternative to m.
 func (d *decoder) readMemberValue(v value, m *core.MemberMatch) {
 	c, ok := d.condition(v, m.Path, v.kind)
-	text, tag := c.Exact, v.n.ShortTag()
+	text := c.Exact
+	tag := v.n.ShortTag()
 	switch {
 	case !ok:
 		return

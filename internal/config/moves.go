@@ -40,7 +40,8 @@ func (p *poolDraft) readMoves(d *decoder, v value) {
 			return
 		}
 		v.clearEffective() // the effective configuration uses the block form
-		when, v.n = strings.TrimPrefix(text, "when_"), &yaml.Node{Kind: yaml.MappingNode, Line: v.n.Line, Column: v.n.Column}
+		when = strings.TrimPrefix(text, "when_")
+		v.n = &yaml.Node{Kind: yaml.MappingNode, Line: v.n.Line, Column: v.n.Column}
 	}
 	m := &p.conf.Settings.Moves
 	var rate, perMinute value

@@ -33,7 +33,8 @@ func nearest(word string, known []string) string {
 	if word == "" || len(word) > longest {
 		return ""
 	}
-	best, at := "", max(1, len(word)/3)+1
+	best := ""
+	at := max(1, len(word)/3) + 1
 	for _, k := range known {
 		if d := distance(word, strings.ToLower(k)); d < at {
 			best, at = k, d
@@ -182,7 +183,9 @@ func equivalentTerms(word string) []string {
 // distance returns the edit distance, counting insertions, deletions, substitutions and adjacent
 // transpositions (optimal string alignment).
 func distance(a, b string) int {
-	two, one, row := make([]int, len(b)+1), make([]int, len(b)+1), make([]int, len(b)+1)
+	two := make([]int, len(b)+1)
+	one := make([]int, len(b)+1)
+	row := make([]int, len(b)+1)
 	for j := range row {
 		row[j] = j
 	}

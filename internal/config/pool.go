@@ -69,7 +69,7 @@ func (f *configDraft) readPools(d *decoder, v value) {
 	})
 	toPool := slices.ContainsFunc(f.routes, func(r *routeDraft) bool { return r.answer == "" })
 	forPools := func(l *listenerDraft) bool {
-		return l.conf.Service == "" && (toPool || len(f.routes) == 0 && !d.renders && len(f.announced) == 0 && l.conf.Settings.RedirectPort == 0)
+		return l.conf.Service == "" && (toPool || (len(f.routes) == 0 && !d.renders && len(f.announced) == 0 && l.conf.Settings.RedirectPort == 0))
 	}
 	if len(f.pools) == 0 && d.found.count(Error) == before && d.collect == nil && (len(f.listeners) == 0 || slices.ContainsFunc(f.listeners, forPools)) {
 		fix := `write for example "pools: { fn: { nodes: [ \"10.0.0.11:8080\" ] } }"`
@@ -82,12 +82,14 @@ func (f *configDraft) readPools(d *decoder, v value) {
 
 // settings declares the settings of a pool.
 func (p *poolReader) settings(d *decoder) []setting {
-	s, in := &p.conf.Settings, &p.conf.Intent
+	s := &p.conf.Settings
+	in := &p.conf.Intent
 	return []setting{
 		d.toggle("allow_link_local", "false", &p.linkLocal, "Allow nodes with link-local addresses. Off by default: cloud machines get their credentials from such an address (169.254.169.254), so anyone who can add a node could read them."),
 		setting{name: "service", kind: "name of a service", read: func(v value) {
 			if text, ok := d.text(v); ok && d.isName(v, text) {
-				p.service, p.conf.Service = v, core.ServiceID(text)
+				p.service = v
+				p.conf.Service = core.ServiceID(text)
 			}
 		}, doc: "The program in `services` whose instances are the nodes, instead of `nodes`. Each starts with the first request for one of its keys, and sleeps while its keys are idle; see [requests by key](uses/services.md#requests-by-key). The nodes are named after the service: `shop-1`, `shop-2` and so on."},
 		d.namedPorts(&p.conf.Ports, "Ports that every node has, discovered ones included, at most 16. Routes and health checks choose one by its name. All ports of a node share its keys, its health and its drain.").storeIn(&p.ports),
@@ -108,7 +110,7 @@ func (p *poolReader) settings(d *decoder) []setting {
 				read = d.oneOrMore
 			}
 			read(d.splitList(v, core.MaxNodes), core.MaxNodes, func(v value) { p.readNode(d, v) })
-			p.broken = d.found.count(Error) > before || p.ports.written() && d.hasErrorIn(p.ports)
+			p.broken = d.found.count(Error) > before || (p.ports.written() && d.hasErrorIn(p.ports))
 		}, doc: "The nodes that requests go to. Each is `[NAME=]ADDRESS[*WEIGHT]`, such as `10.0.0.11:8080`, `[2001:db8::1]:80`, `unix:/run/app.sock` or `big=app.internal:80*2`, or a block. Host names are resolved again regularly. An entry can also name a discovery source, such as `dns:api.internal:8080`, `srv:_http._tcp.api.internal`, `docker:app=api`, `consul:api` or `kubernetes:default/api:http`; see [Node sources](guide/node-sources.md)."},
 		p.keepsSetting(d),
 		d.count("homes", strconv.Itoa(core.DefaultHomes), 1, core.MaxHomes, &p.homes, "The number of homes of each key. Requests go to the first home, and to the next ones when that is at its limit; a hot key gets more. With three, a key that grows or loses its first home always goes to the same next node. Spreading every key over three nodes from the start would cause 2.6 times as many cold starts."),
@@ -155,7 +157,8 @@ func (p *poolReader) settings(d *decoder) []setting {
 
 // read reads a pool, and checks the settings that depend on each other.
 func (p *poolReader) read(d *decoder, v value) {
-	s, in := &p.conf.Settings, &p.conf.Intent
+	s := &p.conf.Settings
+	in := &p.conf.Intent
 	in.Policy = core.Policy{Owner: core.Shared, WalkFloor: core.DefaultWalkFloor}
 	d.section(v, d.declareOnce(p, "pool", p.settings)...)
 	s.NoSpread = !p.spreads
@@ -194,9 +197,12 @@ func (p *poolReader) read(d *decoder, v value) {
 	if s.SendProxy != 0 && s.Protocol == core.ProtocolH2C {
 		d.fail(p.proxy, CodeConflict, "write protocol: http1", "HTTP/2 connections are shared by clients, but a PROXY header identifies only one client")
 	}
-	in.Policy.Homes, p.conf.Health.SendProxy, p.conf.Health.Protocol = uint8(p.homes), s.SendProxy, s.Protocol
+	in.Policy.Homes = uint8(p.homes)
+	p.conf.Health.SendProxy = s.SendProxy
+	p.conf.Health.Protocol = s.Protocol
 	p.conf.Health.TLS = s.TLS
-	s.AllowLinkLocal, p.conf.Health.AllowLinkLocal = p.linkLocal, p.linkLocal
+	s.AllowLinkLocal = p.linkLocal
+	p.conf.Health.AllowLinkLocal = p.linkLocal
 }
 
 // checkSchemes checks that the schemes of nodes written as URLs match the pool's TLS setting.
@@ -280,10 +286,11 @@ func (p *poolReader) retrySettings(d *decoder) []setting {
 
 // readNode declares the settings of a node. It also accepts the short form, a single string.
 func (p *poolDraft) readNode(d *decoder, v value) {
-	n, at := core.Node{Sources: []core.Source{d.source}}, nodePlace{at: v}
+	n := core.Node{Sources: []core.Source{d.source}}
+	at := nodePlace{at: v}
 	v.kind = "an address or a block of settings"
 	readAddress := func(v value, text string) (address, bool) {
-		if len(n.Ports)+len(p.conf.Ports) > 0 || p.ports.written() && d.hasErrorIn(p.ports) {
+		if len(n.Ports)+len(p.conf.Ports) > 0 || (p.ports.written() && d.hasErrorIn(p.ports)) {
 			return d.hostOrAddress(v, text)
 		}
 		return d.nodeAddress(v, text)
@@ -300,10 +307,13 @@ func (p *poolDraft) readNode(d *decoder, v value) {
 		if !ok {
 			return
 		}
-		n.ID, n.Weight, at.address = short.ID, short.Weight, a
+		n.ID = short.ID
+		n.Weight = short.Weight
+		at.address = a
 		v.setEffective(shortForm(short))
 	} else {
-		before, name := d.found.count(Error), ""
+		before := d.found.count(Error)
+		name := ""
 		var written, ports value
 		var drain bool
 		d.section(v,
@@ -399,7 +409,8 @@ func (p *poolDraft) readPins(d *decoder, v value) {
 		case len(pin.Nodes) > 0 && homes > 0:
 			d.fail(homesAt, CodeConflict, "leave one of them out", "a pin cannot have both nodes and homes")
 		}
-		pin.Key, pin.Homes = key.n.Value, uint8(homes)
+		pin.Key = key.n.Value
+		pin.Homes = uint8(homes)
 		p.conf.Intent.Pins = append(p.conf.Intent.Pins, pin)
 	})
 }

@@ -159,7 +159,7 @@ func (p *poolDraft) mayBeCheckPort(name string) bool {
 			return true
 		}
 	}
-	return name == checked || (name == "" || checked == "") && (len(p.nodes) == 0 || len(p.conf.Sources) > 0)
+	return name == checked || ((name == "" || checked == "") && (len(p.nodes) == 0 || len(p.conf.Sources) > 0))
 }
 
 // usePort records that the setting v uses the named port. It reports listed nodes that lack the

@@ -17,7 +17,7 @@ func (d *decoder) checkListeners(r *routeDraft, takers []*listenerDraft) {
 			http = l
 		}
 	}
-	if raw == nil && http == nil || r.broken {
+	if (raw == nil && http == nil) || r.broken {
 		return
 	}
 	if raw != nil && http == nil && !r.key.isExplicit() && r.answer == "" {

@@ -83,7 +83,7 @@ func (r *routeDraft) hasNoKey() bool {
 // readLimit reads a count and a period into limit.
 func (d *decoder) readLimit(v value, limit *core.Rate) {
 	text, ok := d.text(v)
-	if !ok || text == off && v.words != nil || !d.checkLookalikes(v, text) {
+	if !ok || (text == off && v.words != nil) || !d.checkLookalikes(v, text) {
 		return
 	}
 	number, period, ok := splitRate(text)
@@ -109,7 +109,8 @@ func (d *decoder) readLimit(v value, limit *core.Rate) {
 	case per < time.Second || per > maxRatePer:
 		d.fail(v, CodeRange, "", "the period of %s is out of range (a second to a day)", quoted(text))
 	default:
-		limit.Count, limit.Per = int(count), per
+		limit.Count = int(count)
+		limit.Per = per
 		v.setEffective(rate.Text(*limit))
 	}
 }

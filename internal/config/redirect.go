@@ -90,7 +90,8 @@ func (d *decoder) redirectText(v value) string {
 	}
 	known := []string{"node.name", "node.host", "node.port", "node.address", "key", "balancer"}
 	for _, at := range wordInBraces.FindAllStringSubmatchIndex(text, -1) {
-		whole, word := text[at[0]:at[1]], lowerASCII(text[at[2]:at[3]])
+		whole := text[at[0]:at[1]]
+		word := lowerASCII(text[at[2]:at[3]])
 		meant := nearest(word, known)
 		if slices.Contains(known, "node."+word) {
 			meant = cmp.Or(meant, "node."+word)

@@ -42,7 +42,8 @@ func (f *configDraft) readRenders(d *decoder, v value) {
 		}
 		v.kind = "a block of settings, as in { file: /etc/nginx/conf.d/roost.conf }"
 		r.read(d, v)
-		f.renders, d.renders = append(f.renders, r), true
+		f.renders = append(f.renders, r)
+		d.renders = true
 	})
 }
 
@@ -67,7 +68,10 @@ func (r *renderDraft) read(d *decoder, v value) {
 				v.setEffective(c.Dir)
 			}
 		}, doc: "Where the commands run. By default the directory of the configuration file."},
-		setting{name: "socket", kind: "file", read: func(v value) { socket, c.Socket = v, d.fileName(v) },
+		setting{name: "socket", kind: "file", read: func(v value) {
+			socket = v
+			c.Socket = d.fileName(v)
+		},
 			doc: "HAProxy's `stats socket`, with `level admin`. Nodes then change without a reload."},
 		d.duration("interval", "2s", 10*time.Millisecond, time.Hour, &c.Interval, "The minimum time between two reloads, because each closes idle connections. Changes in between are batched. If the contents keep returning to a recent version, as in a crash loop, the wait doubles up to 32 intervals."),
 		d.duration("timeout", "10s", 100*time.Millisecond, 10*time.Minute, &c.Timeout, "How long each command may take, and how long the program may take to answer after a reload."),
@@ -88,7 +92,8 @@ func (d *decoder) command(name string, into *[]string, doc string) setting {
 }
 
 func (r *renderDraft) readFile(d *decoder, v value) {
-	r.file, r.conf.File = v, d.fileName(v)
+	r.file = v
+	r.conf.File = d.fileName(v)
 	if r.conf.File == "" {
 		return
 	}

@@ -27,7 +27,7 @@ func TestTemplatesAreReadInAnyEncoding(t *testing.T) {
 			t.Fatal(err)
 		}
 		cfg, ds := Parse(filepath.Join(dir, "roost.yaml"), []byte("render: { nginx: { file: a, template: a.tmpl } }"))
-		if cfg != nil && cfg.Render[0].Template != want || cfg == nil && (want != "" || !strings.Contains(ds[0].Message, "a.tmpl:2")) {
+		if (cfg != nil && cfg.Render[0].Template != want) || (cfg == nil && (want != "" || !strings.Contains(ds[0].Message, "a.tmpl:2"))) {
 			t.Errorf("template file %q: diagnostics %v; want the template %q, or if that is empty an error at a.tmpl:2", saved, ds, want)
 		}
 	}

@@ -67,7 +67,8 @@ func (r *routeDraft) readLocation(d *decoder, v value, pathOK bool) {
 	if !r.beginReply(d, v, "redirect") {
 		return
 	}
-	to, status := v, uint16(307)
+	to := v
+	status := uint16(307)
 	if d.collect != nil || v.n.Kind != yaml.ScalarNode {
 		to = value{}
 		d.section(v,

@@ -68,7 +68,8 @@ routes:
 	if len(found) > 0 {
 		t.Fatalf("diagnostics %+v, want none", found)
 	}
-	first, f := cfg.Routes[0], cfg.Routes[0].Match.Fields
+	first := cfg.Routes[0]
+	f := cfg.Routes[0].Match.Fields
 	if first.Reply.Type != "application/json" || !f[0].Absent || f[1].Absent || f[1].Exact != "false" || cfg.Routes[2].Name != "respond-2" ||
 		!cfg.Listeners[0].Settings.Restricted {
 		t.Errorf("want a JSON response, header A absent, B equal to \"false\", a third route respond-2 and a restricted listener, got:\n%s", cfg.Effective)

@@ -27,7 +27,8 @@ func (d *decoder) text(v value) (string, bool) {
 		d.wrongKind(v)
 		return "", false
 	}
-	text, ok := v.n.Value, true
+	text := v.n.Value
+	ok := true
 	if !v.preset && d.env != nil && strings.Contains(text, "${") {
 		text, ok = d.expand(v)
 	}
@@ -78,7 +79,7 @@ func (d *decoder) expand(v value) (string, bool) {
 			d.fail(v.atOffset(i), CodeEnvironment, fmt.Sprintf("set it, or write ${%s:-default}", name), "the environment variable %s is not set", name)
 			return "", false
 		}
-		if !set || val == "" && hasDef { // as in a shell
+		if !set || (val == "" && hasDef) { // as in a shell
 			val = def
 			shown.WriteString(strings.ReplaceAll(def, "${", "$${"))
 		} else if val != "" {
@@ -174,7 +175,8 @@ func (d *decoder) size(name, def string, lo, hi int64, open bool, into *int64, d
 	kind := rangeKind(d, "size", lo, hi, human.BytesExact)
 	var words []string
 	if open {
-		kind, words = kind+", or "+unlimited, []string{unlimited}
+		kind = kind + ", or " + unlimited
+		words = []string{unlimited}
 	}
 	return setting{name: name, kind: kind, words: words, def: def, doc: doc, into: into, readPlain: func(v value) {
 		text, ok := d.text(v)
@@ -276,8 +278,8 @@ func (d *decoder) isName(v value, text string) bool {
 	}
 	for i := range len(text) {
 		c := text[i]
-		letter := 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
-		if !letter && (i == 0 || c != '-' && c != '_' && c != '.') {
+		letter := ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9')
+		if !letter && (i == 0 || (c != '-' && c != '_' && c != '.')) {
 			if !d.checkLookalikes(v, text) {
 				return false
 			}

@@ -94,7 +94,8 @@ var markdownLink = regexp.MustCompile(`\[([^]]+)\]\(([^)]+)\)`)
 func describeSetting(s setting) string {
 	doc := markdownLink.ReplaceAllStringFunc(s.doc, func(link string) string {
 		m := markdownLink.FindStringSubmatch(link)
-		text, target := m[1], m[2]
+		text := m[1]
+		target := m[2]
 		switch {
 		case strings.Contains(target, "://"):
 			return link
@@ -122,7 +123,8 @@ func (c *declarations) valueSchema(path, kind string) *jsonSchema {
 	if sh.sameAs != "" {
 		return c.valueSchema(sh.sameAs, kind)
 	}
-	schema, scalar := c.mappingSchema(path), sh.scalar
+	schema := c.mappingSchema(path)
+	scalar := sh.scalar
 	switch {
 	case sh.repeated:
 		schema.Items = c.mappingSchema(path)

@@ -58,7 +58,8 @@ func (c *exampleChanger) visit(slot **yaml.Node, path string, in enclosing) {
 		c.seen[path] = true
 		c.changeValue(slot, path, in)
 	}
-	n, sh := *slot, c.shapes[path]
+	n := *slot
+	sh := c.shapes[path]
 	for i := 0; sh != nil && i < len(n.Content); i++ {
 		child := &n.Content[i]
 		switch {

@@ -127,7 +127,8 @@ func TestSchemaAcceptsValidFilesInDocs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w, valid := testSystem(t), 0
+	w := testSystem(t)
+	valid := 0
 	for _, name := range names {
 		text, err := os.ReadFile(name)
 		if err != nil {

@@ -27,7 +27,7 @@ func cutSeedSource(text string) (scheme, rest string) {
 		}
 		rest = text[len(scheme):]
 		afterPort := strings.TrimLeft(rest, "0123456789")
-		if next := strings.TrimPrefix(afterPort, "/"); afterPort == rest || next != "" && !strings.Contains(marks+spaces+`[]"'`, next[:1]) {
+		if next := strings.TrimPrefix(afterPort, "/"); afterPort == rest || (next != "" && !strings.Contains(marks+spaces+`[]"'`, next[:1])) {
 			return scheme, rest
 		}
 	}
@@ -151,7 +151,7 @@ func readBucket(d *decoder, v value, text string) *core.BucketObject {
 				given = "https://" + given
 			}
 			u, err := url.Parse(given)
-			if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Hostname() == "" || u.Port() != "" && !isPort(u.Port()) ||
+			if err != nil || (u.Scheme != "https" && u.Scheme != "http") || u.Hostname() == "" || (u.Port() != "" && !isPort(u.Port())) ||
 				len(u.Path) > 1 || u.RawQuery != "" || u.User != nil {
 				return bad(example, "an endpoint must be https://HOST or http://HOST, with an optional port and no path")
 			}

@@ -68,7 +68,8 @@ func (s *serviceDraft) settings(d *decoder) []setting {
 			var port int
 			c := d.count("port", "", 1, 65535, &port, "The port that the program binds. Roost puts the listener's socket in its place, so only the program can reach itself on this port, and several services can use the same one.")
 			read := c.reader()
-			c.required, c.read = true, func(v value) { read(v); s.conf.Port = uint16(port) }
+			c.required = true
+			c.read = func(v value) { read(v); s.conf.Port = uint16(port) }
 			return c
 		}(),
 		setting{name: "instances", kind: "number, or range as in 0-4", def: "0-1", read: func(v value) { s.readInstances(d, v) },
@@ -151,16 +152,23 @@ const unclosedQuote = "this quote is never closed"
 // backslashes. It rejects operators that need a shell, and returns their offset and the reason.
 func splitWords(text string) (words []string, off int, why string) {
 	var word []byte
-	begun, plain, start, quote, opened := false, true, 0, byte(0), 0
+	begun := false
+	plain := true
+	start := 0
+	quote := byte(0)
+	opened := 0
 	end := func() bool {
 		if begun && plain && slices.Contains([]string{"&&", "||", "|", "&", ";", "<", ">", ">>", "2>&1"}, string(word)) {
-			off, why = start, fmt.Sprintf("%q is shell syntax, but the command runs without a shell", word)
+			off = start
+			why = fmt.Sprintf("%q is shell syntax, but the command runs without a shell", word)
 			return false
 		}
 		if begun {
 			words = append(words, string(word))
 		}
-		word, begun, plain = nil, false, true
+		word = nil
+		begun = false
+		plain = true
 		return true
 	}
 	for i := 0; i < len(text); i++ {
@@ -174,14 +182,20 @@ func splitWords(text string) (words []string, off int, why string) {
 				return nil, off, why
 			}
 		case quote == 0 && (c == '\'' || c == '"'):
-			quote, opened, begun, plain = c, i, true, false
+			quote = c
+			opened = i
+			begun = true
+			plain = false
 		case c == quote:
 			quote = 0
 		case c == '\\' && quote != '\'' && i+1 < len(text) && (quote == 0 || strings.IndexByte("\"\\$`", text[i+1]) >= 0):
 			i++
-			word, begun, plain = append(word, text[i]), true, false
+			word = append(word, text[i])
+			begun = true
+			plain = false
 		default:
-			word, begun = append(word, c), true
+			word = append(word, c)
+			begun = true
 		}
 	}
 	if quote != 0 {
@@ -199,7 +213,7 @@ func (s *serviceDraft) readUser(d *decoder, v value) {
 		return
 	}
 	name, group, hasGroup := strings.Cut(text, ":")
-	if name == "" || hasGroup && group == "" || strings.ContainsAny(text, spaces+"/") || strings.Contains(group, ":") {
+	if name == "" || (hasGroup && group == "") || strings.ContainsAny(text, spaces+"/") || strings.Contains(group, ":") {
 		d.fail(v, CodeValue, "write for example www-data, or 1000:1000", "%s is not a user", quoted(text))
 		return
 	}

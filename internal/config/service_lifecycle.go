@@ -42,7 +42,8 @@ func (s *serviceDraft) readDependsOn(d *decoder, v value) {
 	d.oneOrMore(v, maxServices, func(v value) {
 		v.kind = "the name of a service"
 		if name, ok := d.text(v); ok {
-			s.conf.DependsOn, s.dependsOn = append(s.conf.DependsOn, core.ServiceID(name)), append(s.dependsOn, v)
+			s.conf.DependsOn = append(s.conf.DependsOn, core.ServiceID(name))
+			s.dependsOn = append(s.dependsOn, v)
 		}
 	})
 }

@@ -33,7 +33,9 @@ func (p *poolDraft) readSource(d *decoder, v value, text string) bool {
 		return true
 	}
 	s := core.NodeSource{Scheme: kind.Scheme}
-	off, fix, why := len(scheme)+1, "", ""
+	off := len(scheme) + 1
+	fix := ""
+	why := ""
 	if len(kind.QueryKeys) > 0 {
 		var query string
 		rest, query, _ = strings.Cut(rest, "?")
@@ -53,11 +55,15 @@ func (p *poolDraft) readSource(d *decoder, v value, text string) bool {
 		case s.Name == "":
 			why = "the name is missing"
 		case problem != "":
-			off, why = off+at, fmt.Sprintf("%s can't be looked up: %s", quoted(s.Name), problem)
+			off = off + at
+			why = fmt.Sprintf("%s can't be looked up: %s", quoted(s.Name), problem)
 		case s.Port == "":
-			fix, why = fmt.Sprintf("write for example %q", clip(text)+":8080"), "a dns: source needs a port, because address records have none"
+			fix = fmt.Sprintf("write for example %q", clip(text)+":8080")
+			why = "a dns: source needs a port, because address records have none"
 		case !isPort(s.Port):
-			off, fix, why = off+len(s.Name)+1, "", fmt.Sprintf("%s is not a valid port (1 to 65535)", quoted(s.Port))
+			off = off + len(s.Name) + 1
+			fix = ""
+			why = fmt.Sprintf("%s is not a valid port (1 to 65535)", quoted(s.Port))
 		}
 	case "srv":
 		name, port, _ := strings.Cut(rest, ":")
@@ -67,14 +73,18 @@ func (p *poolDraft) readSource(d *decoder, v value, text string) bool {
 		case s.Name == "":
 			why = "the name is missing"
 		case port != "":
-			off, fix, why = off+len(name), fmt.Sprintf("write %q, or dns: for a name without SRV records", clip("srv:"+name)), "an srv: source takes no port, because SRV records include one"
+			off = off + len(name)
+			fix = fmt.Sprintf("write %q, or dns: for a name without SRV records", clip("srv:"+name))
+			why = "an srv: source takes no port, because SRV records include one"
 		case problem != "":
-			off, why = off+at, fmt.Sprintf("%s can't be looked up: %s", quoted(s.Name), problem)
+			off = off + at
+			why = fmt.Sprintf("%s can't be looked up: %s", quoted(s.Name), problem)
 		}
 	case "docker":
 		s.Name = rest
 		if j := strings.LastIndexByte(rest, ':'); j >= 0 && isPort(rest[j+1:]) {
-			s.Name, s.Port = rest[:j], rest[j+1:]
+			s.Name = rest[:j]
+			s.Port = rest[j+1:]
 		}
 		if label, _, _ := strings.Cut(s.Name, "="); label == "" || strings.ContainsAny(s.Name, spaces) {
 			why = "the label that selects the containers is missing"
@@ -90,11 +100,13 @@ func (p *poolDraft) readSource(d *decoder, v value, text string) bool {
 		s.Name = service
 		for part := range strings.SplitSeq(service, "/") {
 			if at, problem := hostnameProblem(part); part == "" || problem != "" || strings.Count(service, "/") > 1 {
-				off, why = off+at, fmt.Sprintf("%s is not a service, as in NAMESPACE/SERVICE", quoted(service))
+				off = off + at
+				why = fmt.Sprintf("%s is not a service, as in NAMESPACE/SERVICE", quoted(service))
 			}
 		}
 		if strings.ContainsAny(s.Port, ":/ ") || strings.HasSuffix(rest, ":") {
-			off, why = off+len(service)+1, fmt.Sprintf("%s is neither the name nor the number of a port", quoted(s.Port))
+			off = off + len(service) + 1
+			why = fmt.Sprintf("%s is neither the name nor the number of a port", quoted(s.Port))
 		}
 	}
 	switch {
@@ -170,7 +182,8 @@ func sourceQuery(known []string, query string) (canonical, fix, why string) {
 	if server := asked.Get("server"); server != "" {
 		at, err := netip.ParseAddrPort(server)
 		if ip, ipErr := netip.ParseAddr(server); ipErr == nil {
-			at, err = netip.AddrPortFrom(ip, 53), nil
+			at = netip.AddrPortFrom(ip, 53)
+			err = nil
 		}
 		if err != nil || at.Port() == 0 {
 			return "", `write for example "?server=127.0.0.1:8600"`, fmt.Sprintf("%s is not the IP address of a DNS server", quoted(server))

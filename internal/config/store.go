@@ -81,7 +81,7 @@ func (f *configDraft) readDatabase(d *decoder, v value, scheme, text string) {
 	rest.Hosts = "host"
 	switch {
 	case !slices.Contains(databases, scheme):
-		if strings.Contains(scheme, "@") || strings.Contains(text, "@") && !strings.Contains(text, "://") {
+		if strings.Contains(scheme, "@") || (strings.Contains(text, "@") && !strings.Contains(text, "://")) {
 			d.fail(v, CodeUnknown, "write for example postgres://user:password@host/database", "this is not a valid URL")
 			return
 		}

@@ -177,13 +177,13 @@ func checkPositions(t *testing.T, text []byte, ds Diagnostics) {
 	lines := strings.Split(strings.TrimPrefix(string(text), "\ufeff"), "\n")
 	last := Diagnostic{}
 	for _, g := range ds {
-		if g.Code == "" || g.Message == "" || g.Severity != Error && g.Severity != Warning {
+		if g.Code == "" || g.Message == "" || (g.Severity != Error && g.Severity != Warning) {
 			t.Errorf("diagnostic %+v lacks a code, a message or a valid severity", g)
 		}
-		if g.Line < 0 || g.Line > len(lines) || g.Line == 0 && g.Col != 0 || g.Line > 0 && (g.Col < 1 || g.Col > len([]rune(lines[g.Line-1]))+1) {
+		if g.Line < 0 || g.Line > len(lines) || (g.Line == 0 && g.Col != 0) || (g.Line > 0 && (g.Col < 1 || g.Col > len([]rune(lines[g.Line-1]))+1)) {
 			t.Errorf("position %d:%d is outside the text: %+v", g.Line, g.Col, g)
 		}
-		if g.Line < last.Line || g.Line == last.Line && g.Col < last.Col {
+		if g.Line < last.Line || (g.Line == last.Line && g.Col < last.Col) {
 			t.Errorf("the diagnostic at %d:%d follows one at %d:%d, want file order", g.Line, g.Col, last.Line, last.Col)
 		}
 		last = g

@@ -40,7 +40,8 @@ func (d *decoder) readTracing(v value, t *core.Tracing) {
 			if text == "true" {
 				block = &yaml.Node{Kind: yaml.MappingNode}
 			}
-			block.Line, block.Column = v.n.Line, v.n.Column
+			block.Line = v.n.Line
+			block.Column = v.n.Column
 			if flag, ok := d.flags[v.n]; ok {
 				d.flags[block] = flagOrigin{name: flag.name}
 			}
@@ -48,7 +49,8 @@ func (d *decoder) readTracing(v value, t *core.Tracing) {
 		}
 	}
 	env := otelEnv{d: d, at: v}
-	ownEndpoint, disabled := false, false
+	ownEndpoint := false
+	disabled := false
 	d.section(v,
 		setting{name: "endpoint", kind: "URL", nested: true, read: func(v value) {
 			ownEndpoint = v.written()
@@ -117,7 +119,7 @@ func (d *decoder) share(v value) float64 {
 	number, isPercent := strings.CutSuffix(strings.Trim(text, spaces), "%")
 	n, err := strconv.ParseFloat(strings.Replace(strings.Trim(number, spaces), ",", ".", 1), 64)
 	switch {
-	case err != nil || !isPercent && n != 0: // a bare 1 could mean 1% or 100%
+	case err != nil || (!isPercent && n != 0): // a bare 1 could mean 1% or 100%
 		d.fail(v, CodeValue, "write for example 1%, or 100% for all", "%s is not a percentage", quoted(text))
 	case !(n >= 0 && n <= 100):
 		d.fail(v, CodeRange, "", "%s is not between 0%% and 100%%", quoted(text))
@@ -145,7 +147,8 @@ func (d *decoder) secretHeaders(v value) map[string]core.Secret {
 			headers[name] = core.Secret(text)
 		}
 		if val.effective != nil {
-			val.effective.Value, val.effective.Tag = "${"+headerVariable(name)+"}", "!!str"
+			val.effective.Value = "${" + headerVariable(name) + "}"
+			val.effective.Tag = "!!str"
 			val.addComment("the value is not shown")
 		}
 	})
@@ -156,7 +159,7 @@ func (d *decoder) secretHeaders(v value) map[string]core.Secret {
 // configuration, such as HEADER_X_API_KEY.
 func headerVariable(name string) string {
 	return "HEADER_" + strings.Map(func(c rune) rune {
-		if c = unicode.ToUpper(c); c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' {
+		if c = unicode.ToUpper(c); (c >= 'A' && c <= 'Z') || (c >= '0' && c <= '9') {
 			return c
 		}
 		return '_'

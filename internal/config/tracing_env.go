@@ -124,7 +124,8 @@ func (e otelEnv) readEndpoint(v value) string {
 		e.d.fail(e.at, CodeEnvironment, "set it to a URL such as "+defaultCollector, "$%s is not an http or https URL", name)
 		return ""
 	}
-	v.n, v.path = textNode(u.String()), "$"+name
+	v.n = textNode(u.String())
+	v.path = "$" + name
 	e.d.checkCollectorPort(v, u)
 	return e.d.callback(v)
 }

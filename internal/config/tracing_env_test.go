@@ -75,7 +75,8 @@ func TestTracingUsesOTelVariables(t *testing.T) {
 }
 
 func TestTracingFlagUsesOTelVariables(t *testing.T) {
-	f, w := Flags{Nodes: []string{"a:1"}, Tracing: "on"}, testSystem(t)
+	f := Flags{Nodes: []string{"a:1"}, Tracing: "on"}
+	w := testSystem(t)
 	w.env = nil
 	if cfg, found := fromFlags(f, withOTel(w, "OTLP_ENDPOINT=http://c")); cfg == nil || cfg.Tracing.Endpoint != "http://c/v1/traces" {
 		t.Errorf("--tracing on did not take the endpoint http://c/v1/traces from the environment; diagnostics: %+v", found)

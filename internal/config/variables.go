@@ -60,7 +60,7 @@ func (e *expansions) of(n *yaml.Node) *expansion { return e.byNode[cmp.Or(n.Alia
 // reader may expand it later.
 func (e *expansions) noteSetting(v value) {
 	hasVariable := func(n *yaml.Node) bool { return strings.Contains(cmp.Or(n.Alias, n).Value, "${") }
-	if v.effective != nil && (hasVariable(v.n) || v.n.Kind == yaml.SequenceNode && slices.ContainsFunc(v.n.Content, hasVariable)) {
+	if v.effective != nil && (hasVariable(v.n) || (v.n.Kind == yaml.SequenceNode && slices.ContainsFunc(v.n.Content, hasVariable))) {
 		e.settings = append(e.settings, v)
 	}
 }
@@ -175,7 +175,7 @@ func (e *expansions) hideInMessage(message, path, format string) string {
 			}
 			for _, v := range x.variables {
 				value := string(v.Value)
-				if strings.EqualFold(w, value) || len(w) >= core.DistinctLength && containsFold(value, w) {
+				if strings.EqualFold(w, value) || (len(w) >= core.DistinctLength && containsFold(value, w)) {
 					return "${" + v.Name + "}"
 				}
 			}
@@ -189,7 +189,7 @@ func (x *expansion) hideQuotation(q string) string {
 	text, err := strconv.Unquote(q)
 	text = strings.TrimSuffix(text, "...")
 	switch {
-	case err != nil || !containsFold(x.text, text) && !containsFold(hidePasswords(x.text), text) || containsFold(x.shown, text):
+	case err != nil || (!containsFold(x.text, text) && !containsFold(hidePasswords(x.text), text)) || containsFold(x.shown, text):
 		return q
 	case q == quoted(x.text):
 		return quoted(x.shown)

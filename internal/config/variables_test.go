@@ -47,7 +47,8 @@ func filesWithVariable() map[string]string {
 
 func TestNoSettingRevealsAVariableInMessages(t *testing.T) {
 	t.Parallel()
-	w, files := testSystem(t), filesWithVariable()
+	w := testSystem(t)
+	files := filesWithVariable()
 	if len(files) < 200 {
 		t.Fatalf("found %d declared settings, want at least 200", len(files))
 	}

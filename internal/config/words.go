@@ -132,9 +132,11 @@ func (d *decoder) splitList(v value, most int) value {
 	if d.collect != nil || !v.written() || isNull(v.n) || v.n.Kind == yaml.MappingNode {
 		return v
 	}
-	written, separators := v.n.Content, marks
+	written := v.n.Content
+	separators := marks
 	if v.n.Kind == yaml.ScalarNode {
-		written, separators = []*yaml.Node{v.n}, marks+spaces
+		written = []*yaml.Node{v.n}
+		separators = marks + spaces
 	}
 	var items []*yaml.Node
 	several := false
@@ -148,10 +150,11 @@ func (d *decoder) splitList(v value, most int) value {
 		}
 		text, ok := d.text(item)
 		all := parts(text, separators, most)
-		if !ok || len(all) == 0 || len(all) == 1 && all[0].text == text {
+		if !ok || len(all) == 0 || (len(all) == 1 && all[0].text == text) {
 			continue
 		}
-		items, several = items[:len(items)-1], true
+		items = items[:len(items)-1]
+		several = true
 		columns := d.columns(item.n, text, all)
 		for i, p := range all {
 			c := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: p.text, Line: item.n.Line, Column: columns[i]}
@@ -176,7 +179,8 @@ func (d *decoder) splitList(v value, most int) value {
 // columns returns the column at which each part of text begins in n's line. If text does not appear
 // there verbatim, all parts get n's own column.
 func (d *decoder) columns(n *yaml.Node, text string, all []part) []int {
-	at, columns := n.Column, make([]int, len(all))
+	at := n.Column
+	columns := make([]int, len(all))
 	last := all[len(all)-1].off
 	asItIs := d.offsetInScalar(n, last) // computed once, since a line can be as long as the file
 	if text != n.Value {
@@ -188,7 +192,8 @@ func (d *decoder) columns(n *yaml.Node, text string, all []part) []int {
 	before := 0
 	for i, p := range all {
 		if asItIs > 0 {
-			at, before = at+utf8.RuneCountInString(text[before:p.off]), p.off
+			at = at + utf8.RuneCountInString(text[before:p.off])
+			before = p.off
 		}
 		columns[i] = at
 	}
@@ -202,7 +207,8 @@ func splitFlagLists(given []string) []string {
 	for _, text := range given {
 		before := len(all)
 		r := csv.NewReader(strings.NewReader(text))
-		r.TrimLeadingSpace, r.FieldsPerRecord = true, -1
+		r.TrimLeadingSpace = true
+		r.FieldsPerRecord = -1
 		lines, err := r.ReadAll()
 		if bracketed(text) || hasSeedCommand(text) {
 			lines = [][]string{{text}}
@@ -242,7 +248,8 @@ func FlagText(kind, text string) (string, error) {
 	case "int":
 		n, fix, ok := wholeNumber(text)
 		if hex, err := strconv.ParseInt(bare, 0, strconv.IntSize); !ok && err == nil { // 0x10
-			n, ok = hex, true
+			n = hex
+			ok = true
 		}
 		if !ok {
 			return "", errors.New(cmp.Or(fix, "write a whole number"))
@@ -282,7 +289,8 @@ func parseDuration(text string) (t time.Duration, fix string, ok bool) {
 	}
 	for rest := text; rest != ""; {
 		after := strings.TrimLeft(rest, "0123456789.")
-		number, name := rest[:len(rest)-len(after)], strings.TrimLeft(after, spaces)
+		number := rest[:len(rest)-len(after)]
+		name := strings.TrimLeft(after, spaces)
 		rest = strings.TrimLeft(name, letters+"µμ")
 		name = name[:len(name)-len(rest)]
 		rest = strings.TrimLeft(rest, spaces)
@@ -339,7 +347,8 @@ func parseSize(text string) (n int64, fix string, ok bool) {
 	digits := strings.TrimRight(text, letters)
 	unit := lowerASCII(text[len(digits):])
 	if digits == "" || strings.HasSuffix(digits, "+") { // the e in 1e+06 is not a unit
-		digits, unit = text, ""
+		digits = text
+		unit = ""
 	}
 	digits = strings.Trim(digits, spaces)
 	if slices.Contains([]string{"k", "kb", "m", "mb", "g", "gb", "t", "tb"}, unit) {

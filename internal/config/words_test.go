@@ -58,13 +58,15 @@ func TestSettingsAcceptAllSynonymsOfOff(t *testing.T) {
 		var spelled []string
 		switch {
 		case slices.Contains(strings.FieldsFunc(s.kind, func(r rune) bool { return r == ',' || r == ' ' }), off):
-			clean, spelled = off, []string{"Off", "OFF", "false", "False", "FALSE", "no", "No", "NO", "n", "N", `"false"`, "none", "'off '"}
+			clean = off
+			spelled = []string{"Off", "OFF", "false", "False", "FALSE", "no", "No", "NO", "n", "N", `"false"`, "none", "'off '"}
 			seen[off]++
 		case s.kind == "true or false" || s.kind == "true, false or only":
 			if strings.Contains(s.name, ".tls.") { // needs files
 				continue
 			}
-			clean, spelled = "false", []string{"False", "FALSE", "no", "No", "off", "OFF", "n", "0", `"false"`}
+			clean = "false"
+			spelled = []string{"False", "FALSE", "no", "No", "off", "OFF", "n", "0", `"false"`}
 			for _, word := range []string{"True", "yes", "YES", "On", "y", "1", "'true'"} {
 				if want, got := outcome(t, written(s.name, "true"), w), outcome(t, written(s.name, word), w); got != want {
 					t.Errorf("%s: %s gives\n%s\nwant the same as for true:\n%s", s.name, word, got, want)
@@ -278,7 +280,8 @@ func TestEncodingsAndCodeFencesAreHandled(t *testing.T) {
 	crlf := strings.ReplaceAll(clean, "\n", "\r\n")
 	var little, big []byte
 	for _, u := range utf16.Encode([]rune(crlf)) {
-		little, big = append(little, byte(u), byte(u>>8)), append(big, byte(u>>8), byte(u))
+		little = append(little, byte(u), byte(u>>8))
+		big = append(big, byte(u>>8), byte(u))
 	}
 	for name, text := range map[string]string{"crlf": crlf, "utf-8 with mark": "\ufeff" + crlf, "cr": strings.ReplaceAll(clean, "\n", "\r"),
 		"in a block of Markdown": "```yaml\r\n" + crlf + "```\r\n", "utf-16le": "\xff\xfe" + string(little), "utf-16be": "\xfe\xff" + string(big),
@@ -396,7 +399,9 @@ func TestFlagValuesMatchPackageFlag(t *testing.T) {
 			continue
 		}
 		fs := flag.NewFlagSet("", flag.ContinueOnError)
-		b, n, d := fs.Bool("bool", false, ""), fs.Int("int", 0, ""), fs.Duration("duration", 0, "")
+		b := fs.Bool("bool", false, "")
+		n := fs.Int("int", 0, "")
+		d := fs.Duration("duration", 0, "")
 		if err := fs.Parse([]string{"-" + kind + "=" + text}); err != nil {
 			t.Fatal(err)
 		}

@@ -34,7 +34,8 @@ type scalarEntry struct {
 
 func (w *yamlWriter) mapping(n *yaml.Node, depth int) {
 	for i := 0; i < len(n.Content); i += 2 {
-		key, val := n.Content[i], n.Content[i+1]
+		key := n.Content[i]
+		val := n.Content[i+1]
 		text, simple := simpleScalar(val)
 		if !simple && !isBlock(val) {
 			w.entry(key, val, depth)
@@ -149,7 +150,7 @@ func simpleScalar(n *yaml.Node) (text string, ok bool) {
 		return "'" + s + "'", true
 	case isDigit(first): // a number or a time has at most one dot, and no unit
 		return s, strings.Count(s, ".") > 1 || s[len(s)-1] == 's' || strings.HasSuffix(s, "iB")
-	case first == '/' || 'a' <= first && first <= 'z':
+	case first == '/' || ('a' <= first && first <= 'z'):
 		return s, len(s) > len("false") || !slices.Contains([]string{"y", "n", "on", "no", "off", "yes", "null", "true", "false"}, s)
 	}
 	return "", false

@@ -39,8 +39,10 @@ func (h Hash) GoString() string { return h.String() }
 func (h Hash) MarshalText() ([]byte, error) { return []byte(h.String()), nil }
 
 func siphash13(k0, k1 uint64, p []byte) uint64 {
-	v0, v1 := k0^0x736f6d6570736575, k1^0x646f72616e646f6d
-	v2, v3 := k0^0x6c7967656e657261, k1^0x7465646279746573
+	v0 := k0 ^ 0x736f6d6570736575
+	v1 := k1 ^ 0x646f72616e646f6d
+	v2 := k0 ^ 0x6c7967656e657261
+	v3 := k1 ^ 0x7465646279746573
 	last := uint64(len(p)) << 56
 	if rest := p[len(p)&^7:]; len(p) >= 8 {
 		last |= binary.LittleEndian.Uint64(p[len(p)-8:]) >> (64 - 8*len(rest)) // the tail is in the upper bytes

@@ -70,7 +70,8 @@ func TestHashMatchesPython(t *testing.T) {
 
 // sip is a slow reference implementation of SipHash-c-d that follows the paper (Aumasson and Bernstein, 2012).
 func sip(c, d int, key [16]byte, p []byte) uint64 {
-	k0, k1 := binary.LittleEndian.Uint64(key[:8]), binary.LittleEndian.Uint64(key[8:])
+	k0 := binary.LittleEndian.Uint64(key[:8])
+	k1 := binary.LittleEndian.Uint64(key[8:])
 	v := [4]uint64{k0 ^ 0x736f6d6570736575, k1 ^ 0x646f72616e646f6d, k0 ^ 0x6c7967656e657261, k1 ^ 0x7465646279746573}
 	round := func() {
 		half := func(a, b, c, d int, s, t int) {

@@ -109,7 +109,9 @@ func SumCensuses(all []Census) (sums []Census) {
 			continue
 		}
 		at[c.Pool] = len(sums)
-		c.Slots, c.Keys, c.Nodes = slices.Clone(c.Slots), maps.Clone(c.Keys), maps.Clone(c.Nodes)
+		c.Slots = slices.Clone(c.Slots)
+		c.Keys = maps.Clone(c.Keys)
+		c.Nodes = maps.Clone(c.Nodes)
 		c.Names = maps.Clone(c.Names)
 		sums = append(sums, c)
 	}
@@ -135,7 +137,8 @@ func (c *Census) add(o *Census) {
 	for i, n := range o.Spread(len(sums)) {
 		sums[i] += n
 	}
-	c.Keys, c.Nodes = addCounts(c.Keys, o.Keys), addCounts(c.Nodes, o.Nodes)
+	c.Keys = addCounts(c.Keys, o.Keys)
+	c.Nodes = addCounts(c.Nodes, o.Nodes)
 	c.Ranges = c.Ranges.Union(o.Ranges)
 	if c.Names == nil {
 		c.Names = maps.Clone(o.Names)

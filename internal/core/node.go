@@ -50,8 +50,8 @@ const MaxName = 63
 func IsName(s string) bool {
 	for i := range len(s) {
 		c := s[i]
-		letter := 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
-		if !letter && (i == 0 || c != '-' && c != '_' && c != '.') {
+		letter := ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9')
+		if !letter && (i == 0 || (c != '-' && c != '_' && c != '.')) {
 			return false
 		}
 	}

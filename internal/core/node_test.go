@@ -29,7 +29,7 @@ func TestAddressesOfNamedPorts(t *testing.T) {
 	} {
 		v := core.NodeView{Addr: c.node.Addr, Ports: core.PortsOf(&c.node, c.pool)}
 		if v.AddrOf("") != c.node.Addr || v.AddrOf("mqtt") != c.mqtt || v.AddrOf("web") != c.web ||
-			(v.Ports == nil) != (c.pool == nil && c.node.Public == "") || v.Ports != nil && v.Ports.Public != c.node.Public {
+			(v.Ports == nil) != (c.pool == nil && c.node.Public == "") || (v.Ports != nil && v.Ports.Public != c.node.Public) {
 			t.Errorf("PortsOf(%+v, %v) = %+v, want mqtt at %q, web at %q and the node's public host; nil only without ports and public host", c.node, c.pool, v.Ports, c.mqtt, c.web)
 		}
 	}

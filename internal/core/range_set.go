@@ -76,7 +76,7 @@ func (w rangeWords) add(r uint32) bool {
 	}
 	first := uint64(r) * uint64(len(w)) >> FineRangeBits &^ (rangeBucketLen - 1)
 	for i := first; i < first+rangeBucketLen; i++ {
-		if old := w[i].Load(); old == r || old == 0 && w[i].CompareAndSwap(0, r) {
+		if old := w[i].Load(); old == r || (old == 0 && w[i].CompareAndSwap(0, r)) {
 			return true
 		}
 	}

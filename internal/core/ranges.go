@@ -133,7 +133,8 @@ func (a *KeyRanges) UnmarshalText(text []byte) error {
 			return errors.New("invalid list of key ranges")
 		}
 		*a = append(*a, KeyRange(next+gap)<<partBits)
-		next, b = next+gap+1, b[size:]
+		next = next + gap + 1
+		b = b[size:]
 	}
 	return nil
 }
@@ -164,7 +165,7 @@ func (a *KeyRanges) Refine(parts []byte) error {
 	fine := make(KeyRanges, 0, len(parts))
 	for block := range slices.Chunk(parts, 9) {
 		for i, part := range block[1:] {
-			if len(coarse) == 0 || len(fine) > 0 && coarse[0]|KeyRange(part) <= fine[len(fine)-1] {
+			if len(coarse) == 0 || (len(fine) > 0 && coarse[0]|KeyRange(part) <= fine[len(fine)-1]) {
 				return errors.New("invalid parts of key ranges: too many, or out of order")
 			}
 			fine = append(fine, coarse[0]|KeyRange(part))

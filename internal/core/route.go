@@ -106,7 +106,7 @@ const (
 
 // Compresses reports whether the route's responses are compressed on a listener with these settings.
 func (r *Route) Compresses(listener *ListenerSettings) bool {
-	return r.Compress == OverrideOn || r.Compress == AsListener && listener.Compress
+	return r.Compress == OverrideOn || (r.Compress == AsListener && listener.Compress)
 }
 
 // MaxRates is the maximum number of rate limits on one route.

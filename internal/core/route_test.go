@@ -31,7 +31,8 @@ func TestEveryRouteFieldIsClassified(t *testing.T) {
 			case reflect.TypeFor[int]().ConvertibleTo(v.Type()):
 				v.Set(reflect.ValueOf(1).Convert(v.Type()))
 			}
-			got, other := r.Rules(), r.Match.Conditions()
+			got := r.Rules()
+			other := r.Match.Conditions()
 			if strings.HasPrefix(name, "Match.") {
 				got, other = other, got
 			}

@@ -60,9 +60,10 @@ func (s *Samples) NoteAnswered(key keyload.Tag) {
 // the error of a further key, so that a few errors are all seen. That ends when half of the slots are filled,
 // because errors would otherwise seem several times as common at a busy node as they are.
 func (s *Samples) Add(x Sample) {
-	i, filled := uint32(x.Key)%slots, s.filled.Load()
+	i := uint32(x.Key) % slots
+	filled := s.filled.Load()
 	if filled&(1<<i) != 0 {
-		if filled == 1<<slots-1 || x.Key != 0 && (x.Result != Failed || bits.OnesCount32(filled) >= slots/2 || s.has(filled, x.Key)) {
+		if filled == 1<<slots-1 || (x.Key != 0 && (x.Result != Failed || bits.OnesCount32(filled) >= slots/2 || s.has(filled, x.Key))) {
 			return
 		}
 		i = uint32(bits.TrailingZeros32(^filled))

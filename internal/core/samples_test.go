@@ -13,7 +13,8 @@ func TestSamplesOfABusyNodeShowItsPartOfErrors(t *testing.T) {
 	for _, keys := range []uint32{0, 1 << 30} {
 		var s core.Samples
 		rnd := rand.New(rand.NewPCG(1, 2))
-		failed, all := 0, 0
+		failed := 0
+		all := 0
 		for range 500 {
 			for range 300 {
 				x := core.Sample{Key: keyload.Tag(rnd.Uint32N(keys + 1))}

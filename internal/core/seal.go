@@ -66,7 +66,8 @@ func kindOf(s *PoolSettings, policy *Policy) PoolKind {
 }
 
 func (p *PoolView) usesOf(ref NodeRef) (u NodeUses) {
-	n, planned := &p.Nodes[ref], &p.Table.Roster[ref]
+	n := &p.Nodes[ref]
+	planned := &p.Table.Roster[ref]
 	inTable := planned.Weight > 0
 	permitted := !n.Unannounced && !n.Barred
 	mayDial := permitted && n.Addr != ""
@@ -87,7 +88,7 @@ func (p *PoolView) usesOf(ref NodeRef) (u NodeUses) {
 	u.OnlyRelayed = needsPeer && u.LastResort && alive
 
 	// The table counts too, because a process that an upgrade has replaced may lack the admin state.
-	u.Draining = n.AdminState == AdminDraining || inTable && planned.Closed
+	u.Draining = n.AdminState == AdminDraining || (inTable && planned.Closed)
 	return u
 }
 
@@ -100,7 +101,7 @@ func (n *NodeView) InBackoff(now mono.Time) bool {
 // Pauses reports whether requests that may use any node should avoid this one for a moment, because it is in
 // backoff, or is paced and has just had a request.
 func (n *NodeView) Pauses(now mono.Time) bool {
-	return n.InBackoff(now) || n.Paced && n.Live.PacedUntil.Load() > now
+	return n.InBackoff(now) || (n.Paced && n.Live.PacedUntil.Load() > now)
 }
 
 // InService reports whether the node takes keys, and does not pause.

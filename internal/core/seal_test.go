@@ -30,7 +30,8 @@ func TestOwnerAndRememberTakePrecedenceOverKeeps(t *testing.T) {
 }
 
 func TestUsesOfANodeInEachState(t *testing.T) {
-	open, closed := RosterNode{Weight: WeightOne}, RosterNode{Weight: WeightOne, Closed: true}
+	open := RosterNode{Weight: WeightOne}
+	closed := RosterNode{Weight: WeightOne, Closed: true}
 	peer := &RelayPath{Member: "lb2"}
 	for name, c := range map[string]struct {
 		planned       RosterNode

@@ -131,7 +131,8 @@ type Page struct {
 // SetExceptions sets the exceptions of a page that is not yet in use. It sorts and retains ex.
 func (p *Page) SetExceptions(ex []Exception) {
 	slices.SortFunc(ex, func(a, b Exception) int { return cmp.Compare(a.Key, b.Key) })
-	p.Exceptions, p.has = ex, [4]uint64{}
+	p.Exceptions = ex
+	p.has = [4]uint64{}
 	for i := range ex {
 		k := ex[i].Key
 		p.has[k>>6&3] |= 1 << (k & 63)
@@ -172,18 +173,25 @@ func (t *Table) SetRows(rows []Row, index []uint8) {
 	for 1<<width < len(rows) && width < 8 {
 		width *= 2
 	}
-	t.Pages, t.rows, t.rowIndex, t.indexBits, t.indexMask = nil, rows, nil, 0, 0
+	t.Pages = nil
+	t.rows = rows
+	t.rowIndex = nil
+	t.indexBits = 0
+	t.indexMask = 0
 	if len(index) == 0 {
 		return
 	}
-	t.rowIndex, t.indexBits, t.indexMask = make([]uint64, (len(index)*int(width)+63)/64), width, 1<<width-1
+	t.rowIndex = make([]uint64, (len(index)*int(width)+63)/64)
+	t.indexBits = width
+	t.indexMask = 1<<width - 1
 	for word := range t.rowIndex {
 		var packed uint64
 		entries := index[:min(len(index), int(64/width))]
 		for i, row := range entries {
 			packed |= uint64(row) << (uint32(i) * width % 64)
 		}
-		t.rowIndex[word], index = packed, index[len(entries):]
+		t.rowIndex[word] = packed
+		index = index[len(entries):]
 	}
 }
 
@@ -279,7 +287,8 @@ func (t *Table) Walk(k KeyHash) Walk {
 	slot := t.SlotOf(k)
 	w := Walk{t: t, row: t.Row(slot), slot: slot}
 	if ex := t.Exception(k); ex != nil && len(ex.Homes) > 0 {
-		w.homes, w.Cause = ex.Homes, ex.Cause
+		w.homes = ex.Homes
+		w.Cause = ex.Cause
 	} else {
 		w.homes = w.row[:t.Policy.Homes]
 	}

@@ -72,7 +72,8 @@ func TestWalkBeginsAtTheHomesAndVisitsEveryNode(t *testing.T) {
 		for i := range 300 {
 			k := keyOf(tb, i, exceptions)
 			refs, homes := walk(tb, k)
-			times, row := map[core.NodeRef]int{}, tb.Row(tb.SlotOf(k))
+			times := map[core.NodeRef]int{}
+			row := tb.Row(tb.SlotOf(k))
 			for _, ref := range refs {
 				times[ref]++
 			}
@@ -84,9 +85,11 @@ func TestWalkBeginsAtTheHomesAndVisitsEveryNode(t *testing.T) {
 					t.Fatalf("%d nodes: the walk visits node %d %d times, want at most 3", n, ref, m)
 				}
 			}
-			want, rest := row[:min(n, int(tb.Policy.Homes))], row[min(n, int(tb.Policy.Homes)):min(n, core.RowLen)]
+			want := row[:min(n, int(tb.Policy.Homes))]
+			rest := row[min(n, int(tb.Policy.Homes)):min(n, core.RowLen)]
 			if ex := tb.Exception(k); ex != nil {
-				want, rest = ex.Homes, row[:min(n, core.RowLen)]
+				want = ex.Homes
+				rest = row[:min(n, core.RowLen)]
 			}
 			if homes != len(want) || !slices.Equal(refs[:homes], want) || !slices.Equal(refs[homes:homes+len(rest)], rest) {
 				t.Fatalf("%d nodes: the walk is %v with %d homes, want %v and then %v", n, refs, homes, want, rest)
@@ -224,7 +227,8 @@ func TestHomesAllocateNothing(t *testing.T) {
 		return
 	}
 	tb := table(t, rand.New(rand.NewPCG(1, 7)), 50, 100)
-	l, dst := dead(tb, 3), make([]core.NodeRef, 0, 16)
+	l := dead(tb, 3)
+	dst := make([]core.NodeRef, 0, 16)
 	i := 0
 	if n := testing.AllocsPerRun(1000, func() {
 		i++
@@ -239,13 +243,16 @@ func TestHomesAllocateNothing(t *testing.T) {
 func BenchmarkHomes(b *testing.B) {
 	tb := table(b, rand.New(rand.NewPCG(1, 8)), 1000, 1000)
 	tb.Policy.Homes = core.DefaultHomes
-	l, dst := dead(tb, 3), make([]core.NodeRef, 0, 16)
+	l := dead(tb, 3)
+	dst := make([]core.NodeRef, 0, 16)
 	key := []byte("/r/shop/checkout/confirm/order")
 	b.ReportAllocs()
 	i := 0
 	for b.Loop() {
 		i++
-		key[3], key[4], key[5] = byte(i), byte(i>>8), byte(i>>16)
+		key[3] = byte(i)
+		key[4] = byte(i >> 8)
+		key[5] = byte(i >> 16)
 		dst = tb.Homes(l, tb.Hash.Sum(key), dst[:0])
 	}
 }
@@ -278,7 +285,8 @@ func TestSetRowsKeepsEachSlotsRow(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 6))
 	for _, n := range []int{1, 2, 3, 4, 5, 16, 17, 256} {
 		tb := &core.Table{SlotBits: core.MinSlotBits}
-		rows, index := make([]core.Row, n), make([]uint8, tb.Slots())
+		rows := make([]core.Row, n)
+		index := make([]uint8, tb.Slots())
 		for slot := range index {
 			index[slot] = uint8(rnd.IntN(n))
 		}

@@ -63,7 +63,8 @@ type valueForm struct{ text, shown string }
 func (vs Variables) formsIn(text string) (forms []valueForm) {
 	seen := map[valueForm]bool{}
 	for _, v := range vs {
-		value, name := strings.TrimSpace(string(v.Value)), "${"+v.Name+"}"
+		value := strings.TrimSpace(string(v.Value))
+		name := "${" + v.Name + "}"
 		quoted := strconv.Quote(value)
 		texts := []string{name, value, quoted[1 : len(quoted)-1]} // the name is already hidden, and stays
 		for item := range strings.FieldsFuncSeq(value, func(r rune) bool { return r <= ' ' || strings.ContainsRune(",;:=/", r) }) {
@@ -89,7 +90,7 @@ func (f valueForm) isAt(text string, i int) bool {
 		return false
 	}
 	joined := func(at int) bool { return at > 0 && at < len(text) && isAlnum(text[at-1]) && isAlnum(text[at]) }
-	return len(f.text) >= DistinctLength || !joined(i) && !joined(end)
+	return len(f.text) >= DistinctLength || (!joined(i) && !joined(end))
 }
 
-func isAlnum(c byte) bool { return '0' <= c && c <= '9' || 'a' <= c|0x20 && c|0x20 <= 'z' }
+func isAlnum(c byte) bool { return ('0' <= c && c <= '9') || ('a' <= c|0x20 && c|0x20 <= 'z') }

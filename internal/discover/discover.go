@@ -125,12 +125,14 @@ func (s *Sources) Follow(ctx context.Context, pools []core.Pool) (listed []core.
 		for _, conf := range pools[i].Sources {
 			if f := unused[key{pools[i].ID, conf}]; f != nil {
 				delete(unused, key{f.pool, conf})
-				s.followers, kept[f] = append(s.followers, f), true
+				s.followers = append(s.followers, f)
+				kept[f] = true
 				continue
 			}
 			f := newFollower(s, pools[i].ID, conf)
 			f.stop = s.o.Go("nodes from "+conf.String(), f.run)
-			s.followers, added = append(s.followers, f), append(added, f)
+			s.followers = append(s.followers, f)
+			added = append(added, f)
 		}
 	}
 	s.saved = nil // stale from now on

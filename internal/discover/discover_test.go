@@ -38,7 +38,8 @@ func (s *fakeSource) set(answer string) {
 func (s *fakeSource) Follow(ctx context.Context, onAnswer func(nodelist.Answer)) error {
 	for again := false; ; again = true {
 		s.mu.Lock()
-		answer, changed := s.answer, s.changed
+		answer := s.answer
+		changed := s.changed
 		if !again {
 			s.starts++
 		}

@@ -56,7 +56,8 @@ type follower struct {
 func newFollower(all *Sources, pool core.PoolID, conf core.NodeSource) *follower {
 	f := &follower{all: all, pool: pool, conf: conf, stop: func() {}, ended: make(chan struct{}), asked: make(chan struct{})}
 	f.listed = all.before(pool, conf)
-	f.accepted, f.guard.Accepted = f.listed.Nodes, nodelist.IDs(f.listed.Nodes)
+	f.accepted = f.listed.Nodes
+	f.guard.Accepted = nodelist.IDs(f.listed.Nodes)
 	f.resumed = true
 	f.status.Source = conf.String()
 	return f
@@ -107,7 +108,8 @@ func (f *follower) follow(ctx context.Context, source Source) (err error, again 
 	timer := time.AfterFunc(time.Hour, cancel)
 	timer.Stop()
 	defer timer.Stop()
-	latest, taken := make(chan nodelist.Answer, 1), make(chan struct{})
+	latest := make(chan nodelist.Answer, 1)
+	taken := make(chan struct{})
 	go func() { // a busy balancer must not block the source, which may have newer data
 		defer close(taken)
 		for a := range latest {
@@ -149,7 +151,8 @@ func (f *follower) take(ctx context.Context, a nodelist.Answer) (again time.Dura
 	}
 	f.unconfirmed = unconfirmed
 	next := f.listing()
-	next.Nodes, next.Unready = nodes, nodelist.Unready(a, next.Unready, time.Now())
+	next.Nodes = nodes
+	next.Unready = nodelist.Unready(a, next.Unready, time.Now())
 	next.Exact = next.Exact || a.Exact
 	next.Scope = a.Scope
 	next.Version = a.Version
@@ -200,7 +203,10 @@ func (f *follower) answered(next core.Listing, renew bool, notes []string) (chan
 		next.Source.Rev = max(uint64(now.UnixNano()), f.listed.Source.Rev+1) // the clock may have been set back
 		f.listed = next
 	}
-	f.status.Answered, f.status.SilentSince, f.status.Problem, f.status.Notes = &now, nil, "", notes[:min(len(notes), maxNotes)]
+	f.status.Answered = &now
+	f.status.SilentSince = nil
+	f.status.Problem = ""
+	f.status.Notes = notes[:min(len(notes), maxNotes)]
 	f.markQueried()
 	return changed
 }

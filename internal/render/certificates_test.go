@@ -21,7 +21,8 @@ pools: { fn: { nodes: [ "10.0.0.1:80" ] } }`))
 		t.Fatalf("the configuration is rejected: %v", diags)
 	}
 	r.Listeners = []string{"plain", "web"}
-	m.Automatic.Dir, m.Automatic.Placeholder = "/state/render", "/state/render/placeholder.pem"
+	m.Automatic.Dir = "/state/render"
+	m.Automatic.Placeholder = "/state/render/placeholder.pem"
 	out, err := render.File(&r, cfg, m)
 	if err != nil {
 		t.Fatal(err)

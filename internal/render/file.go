@@ -64,7 +64,7 @@ func (o *Output) setMark(text []byte, tlsVersion string) {
 // addListener records a rendered listener, and reports whether it is the one that serves the mark.
 func (o *Output) addListener(l *core.Listener) bool {
 	o.Addresses = append(o.Addresses, l.Address)
-	if o.MarkAt != nil || l.Settings.ProxyProtocol || l.TLS != nil && l.TLS.ClientAuth == core.ClientAuthRequired {
+	if o.MarkAt != nil || l.Settings.ProxyProtocol || (l.TLS != nil && l.TLS.ClientAuth == core.ClientAuthRequired) {
 		return false
 	}
 	o.MarkAt = l
@@ -101,7 +101,8 @@ func WithNodes(cfg *core.Config, pools []core.PoolStatus) *core.Config {
 	with.Pools = slices.Clone(cfg.Pools)
 	for i := range with.Pools {
 		if p := &with.Pools[i]; p.Service == "" {
-			p.Intent.Nodes, p.Sources = nodes[p.ID], nil
+			p.Intent.Nodes = nodes[p.ID]
+			p.Sources = nil
 		}
 	}
 	return &with
@@ -115,7 +116,8 @@ func TakeDownDead(pools []core.PoolStatus) {
 	for i := range pools {
 		for j := range pools[i].Nodes {
 			if n := &pools[i].Nodes[j]; isLeftOut(&pools[i], n) {
-				n.Duty, n.AdminState = core.AdminDown.String(), core.AdminDown.String()
+				n.Duty = core.AdminDown.String()
+				n.AdminState = core.AdminDown.String()
 			}
 		}
 	}

@@ -171,7 +171,8 @@ func (h *haproxy) routes(l *core.Listener) {
 // forwarding writes the rules for the forwarding headers. A trusted proxy's headers are kept,
 // except for Forwarded.
 func (h *haproxy) forwarding(l *core.Listener) {
-	trusts, unless := len(l.Settings.Trust) > 0, ""
+	trusts := len(l.Settings.Trust) > 0
+	unless := ""
 	if trusts {
 		unless = " unless trusted"
 	}
@@ -457,7 +458,8 @@ func (h *haproxy) backend(i int) {
 		server += map[bool]string{true: " send-proxy", false: " send-proxy-v2"}[p.Settings.SendProxy == 1]
 	}
 	server += h.health(p)
-	backend, servers := h.names[i], nodeNames(nodes)
+	backend := h.names[i]
+	servers := nodeNames(nodes)
 	h.out.Backends[backend] = nil
 	h.fixed.line("%s%s", backend, server)
 	taken := map[uint32]bool{}

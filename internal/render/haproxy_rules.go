@@ -122,7 +122,7 @@ func (h *haproxy) allowList(l *core.Listener, r *core.Route) string {
 // selectByRawPath selects a route for the requests that its decoded path misses, such as /p/a%2Fb for
 // /p/{pad}. A later route would forward them without the route's rewrite or header rules.
 func (h *haproxy) selectByRawPath(number int, r *core.Route, m *haproxyMatch) {
-	if m.path == "" || r.Reply != nil || r.Rewrite == nil && mandatoryHeaders(&r.Headers) == "" {
+	if m.path == "" || r.Reply != nil || (r.Rewrite == nil && mandatoryHeaders(&r.Headers) == "") {
 		return
 	}
 	expr, _ := undecodedPath(&r.Match) // HAProxy accepts long lines

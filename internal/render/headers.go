@@ -33,9 +33,11 @@ type headerWriter struct {
 // edits converts one setting of route r or, if r is nil, of the listener. A rule that cannot be
 // converted is an error, unless it only appends a field.
 func (h *headerWriter) edits(w *writer, indent string, r *core.Route, setting string) (edits []headerEdit) {
-	all, owner := &h.listener.Settings.Headers, "listener "+h.listener.Name
+	all := &h.listener.Settings.Headers
+	owner := "listener " + h.listener.Name
 	if r != nil {
-		all, owner = &r.Headers, "route "+r.Name
+		all = &r.Headers
+		owner = "route " + r.Name
 	}
 	rules := all.Request
 	if setting == responseHeaders {

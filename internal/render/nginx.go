@@ -81,7 +81,8 @@ func (n *nginx) upstream(i int) {
 	if !isServed(n.cfg, i) {
 		return
 	}
-	p, w := &n.cfg.Pools[i], &n.upstreams
+	p := &n.cfg.Pools[i]
+	w := &n.upstreams
 	w.line("")
 	switch t := p.Settings.TLS; {
 	case t != nil && !t.Insecure:
@@ -175,7 +176,8 @@ func (n *nginx) listener(l *core.Listener) {
 			w.line("\tssl_certificate_key %s;", certs[cert].Key)
 		}
 	}
-	redirect, otherwise := n.redirect(l), "return 404;"
+	redirect := n.redirect(l)
+	otherwise := "return 404;"
 	if isClearOnly(l) {
 		redirect, otherwise = "", redirect
 	}
@@ -350,7 +352,8 @@ func (n *nginx) location(l *core.Listener, index int, r *core.Route) string {
 		b.line("\t\t%s", n.requirePassword(r))
 	}
 	compressLocation(b, l, r)
-	headers, directives := n.withRules(n.headers, b, "\t\t", r), ""
+	headers := n.withRules(n.headers, b, "\t\t", r)
+	directives := ""
 	if r.Reply != nil {
 		n.reply(b, r, headers)
 		b.line("\t}")
@@ -416,7 +419,8 @@ func (n *nginx) location(l *core.Listener, index int, r *core.Route) string {
 // proxyPass writes the proxy directives and closes the location. If uri is empty, nodes get the
 // client's target. A timeout of 0 means no timeout.
 func (n *nginx) proxyPass(b *writer, pool core.PoolRef, uri string, timeout time.Duration) {
-	p, scheme := &n.cfg.Pools[pool], "http"
+	p := &n.cfg.Pools[pool]
+	scheme := "http"
 	if t := p.Settings.TLS; t != nil {
 		scheme = "https"
 		b.line("\t\tproxy_ssl_server_name on;")

@@ -42,7 +42,7 @@ func (n *nginx) withRules(h nginxHeaders, w *writer, indent string, r *core.Rout
 		case e.appends:
 		case name == "server" && e.value == "":
 			w.note(indent, "nginx removes the Server header of nodes, but sends its own")
-		case name == "server" || name == "date" || name == "location" && r != nil && r.Reply != nil && r.Reply.Location != nil:
+		case name == "server" || name == "date" || (name == "location" && r != nil && r.Reply != nil && r.Reply.Location != nil):
 			n.broken.add(n.values.listener, r, responseHeaders+"."+e.name, "nginx writes this header itself")
 		default:
 			h.add = withoutField(h.add, name)

@@ -39,7 +39,8 @@ func serversOf(w *writer, broken *RuleErrors, routes []*core.Route, certified []
 			}
 		}
 	}
-	servers, same := []server{{routes: at[""]}}, map[string]int{}
+	servers := []server{{routes: at[""]}}
+	same := map[string]int{}
 	hosts, byRegexp := orderHosts(slices.Sorted(maps.Keys(at)))
 	for _, host := range hosts {
 		if host == "" {

@@ -23,7 +23,8 @@ func (n *nginx) proxySettings(l *core.Listener) string {
 	send := func(field, value string) { headers.set = append(headers.set, headerEdit{name: field, value: value}) }
 	send("Host", "$http_host")
 
-	w, trusts := &n.servers, len(l.Settings.Trust) > 0
+	w := &n.servers
+	trusts := len(l.Settings.Trust) > 0
 	// Use $remote_addr behind a PROXY header too, because its sender passes on whatever headers the
 	// client wrote.
 	peer := "$remote_addr"

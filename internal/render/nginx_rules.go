@@ -96,7 +96,8 @@ func (n *nginx) route(l *core.Listener, index int) (out nginxRoute) {
 	}
 	b := &writer{notes: n.servers.notes}
 	b.comment("\t", "route %s refuses these paths in any spelling", r.Name)
-	refused, action := blocked, "return 403;"
+	refused := blocked
+	action := "return 403;"
 	if r.Reply == nil || r.Reply.Status < 400 {
 		refused = n.outside(l, r)
 	} else if !redirected {
@@ -111,7 +112,8 @@ func (n *nginx) route(l *core.Listener, index int) (out nginxRoute) {
 		out.location = ""
 		out.exempt = ""
 	}
-	subject, prefix := "$request_uri", "^"
+	subject := "$request_uri"
+	prefix := "^"
 	switch {
 	case exprs == nil && refused == "":
 		b.line("\t%s", action)
@@ -120,7 +122,8 @@ func (n *nginx) route(l *core.Listener, index int) (out nginxRoute) {
 		b.line("\tif (%s) { %s }", refused, action)
 	case refused != "":
 		b.line("\tset $roost_guarded %s$request_uri;", refused)
-		subject, prefix = "$roost_guarded", "^1"
+		subject = "$roost_guarded"
+		prefix = "^1"
 	}
 	for _, expr := range exprs {
 		b.line("\tif (%s ~ \"%s%s\") { %s }", subject, prefix, expr, action)
@@ -199,7 +202,8 @@ func (n *nginx) reply(b *writer, r *core.Route, headers nginxHeaders) {
 	contentType, _ := n.escape(reply.Type)
 	contentType = `"` + contentType + `"`
 	if i := slices.IndexFunc(headers.add, func(e headerEdit) bool { return dashed(e.name) == "content-type" }); i >= 0 {
-		contentType, headers.add = headers.add[i].value, withoutField(headers.add, "content-type")
+		contentType = headers.add[i].value
+		headers.add = withoutField(headers.add, "content-type")
 	}
 	b.WriteString(headers.responseDirectives("\t\t"))
 	if reply.Location != nil {

@@ -15,7 +15,8 @@ const ownPort = ""
 // use, because a server in nginx or HAProxy has only one port.
 func splitPorts(cfg *core.Config) *core.Config {
 	split := *cfg
-	split.Pools, split.Listeners = slices.Clone(cfg.Pools), slices.Clone(cfg.Listeners)
+	split.Pools = slices.Clone(cfg.Pools)
+	split.Listeners = slices.Clone(cfg.Listeners)
 	type target struct {
 		pool core.PoolRef
 		port string
@@ -33,7 +34,8 @@ func splitPorts(cfg *core.Config) *core.Config {
 				split.Pools = append(split.Pools, atPort(cfg.Pools[r.Pool], r.Port))
 			}
 			routes[i] = new(*r)
-			routes[i].Pool, routes[i].PoolID = made[t], split.Pools[made[t]].ID
+			routes[i].Pool = made[t]
+			routes[i].PoolID = split.Pools[made[t]].ID
 		}
 		return routes
 	}
@@ -55,7 +57,8 @@ func atPort(p core.Pool, port string) core.Pool {
 		ports := map[string]uint16{ownPort: uint16(own.port)}
 		maps.Copy(ports, n.Ports)
 		view := core.NodeView{Ports: core.PortsOf(n, p.Ports)}
-		n.Addr, n.Ports = view.AddrOf(port), ports
+		n.Addr = view.AddrOf(port)
+		n.Ports = ports
 	}
 	return p
 }

@@ -95,7 +95,7 @@ func (w *writer) comment(indent, format string, args ...any) string {
 }
 
 func isAlnum(c rune) bool {
-	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
+	return ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9')
 }
 
 // isPlain reports whether text is 1 to 255 bytes long and contains only letters, digits and the
@@ -161,7 +161,7 @@ func parseEndpoint(text string) (e endpoint, ok bool) {
 		return e, ip.Zone() == ""
 	}
 	last := e.host[strings.LastIndexByte(e.host, '.')+1:]
-	return e, e.host == "" || isHost(e.host) && e.host[0] != '*' && strings.Trim(last, "0123456789") != ""
+	return e, e.host == "" || (isHost(e.host) && e.host[0] != '*' && strings.Trim(last, "0123456789") != "")
 }
 
 type node struct {
@@ -183,7 +183,7 @@ func nodesOf(w *writer, p *core.Pool, indent string, scale weightScale, keepDrai
 	if p.Settings.Source != nil {
 		w.note(indent, "pool %s: its source addresses are not applied", p.ID)
 	}
-	if owner := p.Intent.Policy.Owner; owner == core.Strict || p.Settings.Moves.LimitsNew || !p.Settings.Moves.Rebalances() || owner == core.Available && len(p.UsedPorts) > 0 {
+	if owner := p.Intent.Policy.Owner; owner == core.Strict || p.Settings.Moves.LimitsNew || !p.Settings.Moves.Rebalances() || (owner == core.Available && len(p.UsedPorts) > 0) {
 		w.note(indent, "pool %s: owner is not applied, so connections neither move nor wait for an owner. A group may be on several nodes", p.ID)
 	}
 	var nodes, draining []node
@@ -198,7 +198,7 @@ func nodesOf(w *writer, p *core.Pool, indent string, scale weightScale, keepDrai
 		switch {
 		case n.Addr == "":
 			w.note(indent, "node %s is left out of pool %s: it does not have that port", n.ID, p.ID)
-		case !ok || e.path == "" && e.host == "":
+		case !ok || (e.path == "" && e.host == ""):
 			w.note(indent, "node %s is left out: its address %s cannot be rendered", n.ID, n.Addr)
 		case core.Forbidden(ip) && !p.Settings.AllowLinkLocal:
 			w.note(indent, "node %s is left out: %s is link-local or a metadata service", n.ID, n.Addr)
@@ -207,7 +207,8 @@ func nodesOf(w *writer, p *core.Pool, indent string, scale weightScale, keepDrai
 		case core.AdminStateOf(n.Holds) != core.AdminUp:
 			w.note(indent, "node %s is left out: it is %s", n.ID, core.AdminStateOf(n.Holds))
 		default:
-			nodes, weights = append(nodes, node{endpoint: e, id: n.ID, probed: int(probed)}), append(weights, uint64(max(n.Weight, 1)))
+			nodes = append(nodes, node{endpoint: e, id: n.ID, probed: int(probed)})
+			weights = append(weights, uint64(max(n.Weight, 1)))
 		}
 	}
 	for i, weight := range scale.apply(weights) {
@@ -232,7 +233,8 @@ func (s weightScale) apply(weights []uint64) []int {
 	if len(weights) == 0 {
 		return nil
 	}
-	factor, heaviest := s.one/core.WeightOne, float64(slices.Max(weights))
+	factor := s.one / core.WeightOne
+	heaviest := float64(slices.Max(weights))
 	for heaviest*factor > s.most {
 		factor /= 2
 	}
@@ -266,7 +268,8 @@ func hasKeys(cfg *core.Config, pool int) bool {
 
 // safeNames returns n safe names that are unique even for programs that ignore case.
 func safeNames(prefix string, n int, name func(int) string) []string {
-	taken, all := map[string]bool{}, make([]string, n)
+	taken := map[string]bool{}
+	all := make([]string, n)
 	for i := range all {
 		base := prefix + "unnamed"
 		if name := name(i); isPlain(name, "._-") {

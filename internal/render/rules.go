@@ -156,7 +156,8 @@ func unknownClient(l *core.Listener) string {
 // each. The copies keep the route's name.
 func splitPaths(cfg *core.Config) *core.Config {
 	split := *cfg
-	split.Routes, split.Listeners = routePerPath(cfg.Routes), slices.Clone(cfg.Listeners)
+	split.Routes = routePerPath(cfg.Routes)
+	split.Listeners = slices.Clone(cfg.Listeners)
 	for i := range split.Listeners {
 		split.Listeners[i].Routes = routePerPath(cfg.Listeners[i].Routes)
 	}

@@ -37,13 +37,14 @@ const maxToken = 4000
 // must be matched at the start of the path. The result is nil if m matches all paths. The literals
 // of m must have passed pathRegexp.
 func resemblingPaths(m *core.Match) (exprs []string, ok bool) {
-	if len(m.Paths) == 0 || len(pathOf(m).Segments) > 0 && pathOf(m).Segments[0].Rest {
+	if len(m.Paths) == 0 || (len(pathOf(m).Segments) > 0 && pathOf(m).Segments[0].Rest) {
 		return nil, true
 	}
 	// Segments are compared by position. If nodes disagree on the positions, it is enough that the
 	// literals occur in order.
 	var byPosition, inOrder string
-	ambiguous, end := dotSegment+"|"+suffix, separator+"*+"+pathEnd
+	ambiguous := dotSegment + "|" + suffix
+	end := separator + "*+" + pathEnd
 	for _, s := range pathOf(m).Segments {
 		switch {
 		case s.Rest:

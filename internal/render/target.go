@@ -34,7 +34,8 @@ func simpleTarget(t *core.Template, m *core.Match) (_ *target, ok bool) {
 	if n := len(t.Ops); n < 2 || t.Ops[n-1].From != core.FromRawQuery || t.Ops[n-1].Name != "?" {
 		return nil, false
 	}
-	ops, written := t.Ops[:len(t.Ops)-1], ""
+	ops := t.Ops[:len(t.Ops)-1]
+	written := ""
 	for i, op := range ops {
 		part := targetPart{from: op.From, text: op.Name}
 		switch op.From {
@@ -52,12 +53,13 @@ func simpleTarget(t *core.Template, m *core.Match) (_ *target, ok bool) {
 				part.segment = captureAt(pattern, op.Index)
 			}
 			isLast := i == len(ops)-1
-			if part.segment < 0 || !strings.HasSuffix(written, "/") || !isLast && (pattern[part.segment].Rest || !strings.HasPrefix(ops[i+1].Name, "/")) {
+			if part.segment < 0 || !strings.HasSuffix(written, "/") || (!isLast && (pattern[part.segment].Rest || !strings.HasPrefix(ops[i+1].Name, "/"))) {
 				return nil, false
 			}
 			if pattern[part.segment].Rest {
 				_, path, _ := strings.Cut(written[strings.Index(written, "//")+1:], "/")
-				part.from, part.bare = core.FromRest, written == "/" || written[0] != '/' && strings.Count(path, "/") == 1
+				part.from = core.FromRest
+				part.bare = written == "/" || (written[0] != '/' && strings.Count(path, "/") == 1)
 				if !part.bare {
 					out.parts[i-1].text = strings.TrimSuffix(out.parts[i-1].text, "/")
 				}

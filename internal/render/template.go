@@ -111,7 +111,8 @@ func fromTemplate(r *core.Render, cfg *core.Config, m Machine) (*Output, error) 
 	out := &Output{}
 	var text boundedBuffer
 	data := newTemplateData(&writer{notes: &out.Notes}, splitPaths(splitPorts(cfg)), &m)
-	data.IPv6, data.Nginx = !m.NoIPv6, m.Nginx
+	data.IPv6 = !m.NoIPv6
+	data.Nginx = m.Nginx
 	if isPlain(m.Automatic.Thumbprint, "-_") {
 		data.Thumbprint = m.Automatic.Thumbprint
 	}
@@ -155,8 +156,10 @@ func newTemplateData(w *writer, cfg *core.Config, m *Machine) *templateData {
 	for i, r := range cfg.Routes {
 		data.broken.omit(r, "the template uses .Routes, which cannot express this rule; use the Routes of each of .Listeners")
 		if route := newTemplateRoute(w, r); route != nil && int(r.Pool) < len(pools) {
-			route.Name, route.Pool = names[i], pools[r.Pool]
-			data.routes, routes[r.Name] = append(data.routes, route), append(routes[r.Name], route)
+			route.Name = names[i]
+			route.Pool = pools[r.Pool]
+			data.routes = append(data.routes, route)
+			routes[r.Name] = append(routes[r.Name], route)
 		}
 	}
 	names = safeNames("", len(cfg.Listeners), func(i int) string { return cfg.Listeners[i].Name })

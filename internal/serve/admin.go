@@ -65,7 +65,8 @@ func (b *Balancer) prepareAdmin(next *pendingConfig, open func(string) (net.List
 		if err != nil {
 			fail("admin.tls", fmt.Errorf("admin: %w", err))
 		}
-		next.admin, next.adminTLS = append(next.admin, l), append(next.adminTLS, conf)
+		next.admin = append(next.admin, l)
+		next.adminTLS = append(next.adminTLS, conf)
 	}
 	next.token = new(admin.Token)
 	if next.cfg.Admin.Address == "" { // the zero token matches nothing

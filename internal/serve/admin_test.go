@@ -49,7 +49,8 @@ func certificate(t *testing.T, name string) (cert, key string, roots *x509.CertP
 		t.Fatal(err)
 	}
 	dir := t.TempDir()
-	cert, key = filepath.Join(dir, "cert.pem"), filepath.Join(dir, "key.pem")
+	cert = filepath.Join(dir, "cert.pem")
+	key = filepath.Join(dir, "key.pem")
 	for file, block := range map[string]*pem.Block{cert: {Type: "CERTIFICATE", Bytes: der}, key: {Type: "PRIVATE KEY", Bytes: secret}} {
 		if err := os.WriteFile(file, pem.EncodeToMemory(block), 0o600); err != nil {
 			t.Fatal(err)
@@ -254,7 +255,8 @@ func TestAdminListenerSwitchesToTLSOnSameAddress(t *testing.T) {
 	t.Parallel()
 	node, _ := echo(t, "n")
 	cert, key, roots := certificate(t, "admin")
-	dir, addr := state(t), porttest.Free(t)
+	dir := state(t)
+	addr := porttest.Free(t)
 	conf := "listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\nstate: %s\nstore: memory\nadmin: { listen: %s%s }\n"
 	lb := start(t, fmt.Sprintf(conf, node, dir, addr, ""), testOptions{})
 	lb.write(fmt.Sprintf(conf, node, dir, addr, fmt.Sprintf(", tls: { cert: %s, key: %s }", cert, key)))

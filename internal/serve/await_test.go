@@ -20,7 +20,8 @@ func TestAStartWaitsForTheSharedDatabase(t *testing.T) {
 	server := dbtest.Start(t, dbtest.PostgreSQL)
 	url := server.Database()
 	node, _ := echo(t, "n")
-	dir, web := state(t), porttest.Free(t)
+	dir := state(t)
+	web := porttest.Free(t)
 	lb := &testBalancer{t: t, file: filepath.Join(t.TempDir(), "roost.yaml"), log: newLogLines(t)}
 	conf := fmt.Sprintf("listeners: { web: { address: %q } }\npools: { fn: { nodes: [ n=%s ] } }\nstate: %s\nadmin: { listen: off }\ngossip: { listen: %q }\nstore: %q\n", web, node, dir, porttest.Free(t), url)
 	lb.write(conf)
@@ -76,7 +77,8 @@ func TestStopEndsTheWaitForTheSharedDatabase(t *testing.T) {
 	dir := state(t)
 	lb := &testBalancer{t: t, file: filepath.Join(t.TempDir(), "roost.yaml"), log: newLogLines(t)}
 	lb.write(fmt.Sprintf("pools: { fn: { nodes: [ a:1 ] } }\nstate: %s\nadmin: { listen: off }\nstore: postgres://roost@%s/roost\n", dir, porttest.Free(t)))
-	cfg, there := lb.load(), make(chan bool, 1)
+	cfg := lb.load()
+	there := make(chan bool, 1)
 	go func() { there <- AwaitStore(t.Context(), cfg, Options{LogTo: lb.log}) }()
 	waittest.For(t, "the admin socket is open", func() bool { return connects("unix", dir+"/roost.sock") })
 	if status := overSocket(t, dir+"/roost.sock").do("POST", "/api/v1/stop", "", nil); status != 200 {

@@ -87,7 +87,8 @@ func start(t testing.TB, text string, o testOptions) *testBalancer {
 	lb := &testBalancer{t: t, file: filepath.Join(t.TempDir(), "roost.yaml"), log: newLogLines(t)}
 	lb.write(text)
 	cfg := lb.load()
-	o.LogTo, o.Version = lb.log, "test"
+	o.LogTo = lb.log
+	o.Version = "test"
 	if o.Load == nil {
 		o.Load = func(f config.Filter) (*core.Config, config.Diagnostics, error) {
 			return config.LoadFiltered(lb.file, f)
@@ -110,7 +111,8 @@ func start(t testing.TB, text string, o testOptions) *testBalancer {
 		o.before(lb.Balancer)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	up, ended := make(chan struct{}), make(chan error, 1)
+	up := make(chan struct{})
+	ended := make(chan error, 1)
 	lb.o.Listening = func([]core.ListenerStatus) { close(up) }
 	go func() {
 		err := lb.Run(ctx)

@@ -56,7 +56,7 @@ func (b *Balancer) leads() bool {
 		return false
 	}
 	m := b.control.Status().Members
-	return b.peers.Alone() || m.Leader != "" && m.Leader == m.Self
+	return b.peers.Alone() || (m.Leader != "" && m.Leader == m.Self)
 }
 
 // certificateStatus returns nil if no listener has automatic certificates.

@@ -61,7 +61,8 @@ func (b *Balancer) delayDrain(ctx context.Context, began time.Time) {
 	if delay <= 0 {
 		return
 	}
-	over, announce := time.NewTimer(delay), time.NewTimer(delay-min(announceFor, delay/2))
+	over := time.NewTimer(delay)
+	announce := time.NewTimer(delay - min(announceFor, delay/2))
 	defer over.Stop()
 	defer announce.Stop()
 	check := time.NewTicker(quietCheckEvery)

@@ -24,7 +24,7 @@ func TestResolveDrainDelay(t *testing.T) {
 		t.Setenv("KUBERNETES_SERVICE_HOST", x.kubernetes)
 		o := Options{Drain: x.drain, DrainDelay: x.delay}
 		err := o.ResolveDrainDelay(x.given)
-		if (err != nil) != (x.want < 0) || err == nil && (o.DrainDelay != x.want || o.DelayWhileBusy != x.whileBusy) {
+		if (err != nil) != (x.want < 0) || (err == nil && (o.DrainDelay != x.want || o.DelayWhileBusy != x.whileBusy)) {
 			t.Errorf("ResolveDrainDelay for %+v: delay %v, while busy %v, error %v; want delay %v (an error if negative), while busy %v",
 				x, o.DrainDelay, o.DelayWhileBusy, err, x.want, x.whileBusy)
 		}

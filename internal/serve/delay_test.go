@@ -193,7 +193,8 @@ func TestGoAwayLosesNoHTTP2Stream(t *testing.T) {
 	protocols.SetUnencryptedHTTP2(true)
 	tr := &http.Transport{Protocols: &protocols}
 	defer tr.CloseIdleConnections()
-	client, url := &http.Client{Transport: tr, Timeout: patience}, "http://"+lb.addr("web")+"/x"
+	client := &http.Client{Transport: tr, Timeout: patience}
+	url := "http://" + lb.addr("web") + "/x"
 	var clients sync.WaitGroup
 	var connections atomic.Int64
 	var connected atomic.Pointer[time.Time] // when the last connection was opened

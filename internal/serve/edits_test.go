@@ -334,7 +334,8 @@ func TestRestartKeepsKeysAndEdits(t *testing.T) {
 	}
 	lb.change(core.SetPin{Pool: "fn", Pin: core.PinIntent{Key: "key7", Nodes: []core.NodeID{"n2"}}})
 	crashed := s.copied(t) // as after kill -9 directly after the response
-	before, want := lb.Status(), lb.homes("fn")
+	before := lb.Status()
+	want := lb.homes("fn")
 
 	again := start(t, conf, testOptions{store: crashed})
 	after := again.Status()
@@ -407,7 +408,8 @@ func TestANodeThatIsTakenDownLosesItsTunnelsAndFinishesItsRequests(t *testing.T)
 	t.Parallel()
 	a, release := echo(t, "a")
 	lb := start(t, fmt.Sprintf(onePool, "a="+a), testOptions{})
-	tunnel, busy := dial(t, lb.addr("web")), dial(t, lb.addr("web"))
+	tunnel := dial(t, lb.addr("web"))
+	busy := dial(t, lb.addr("web"))
 	busy.send("/slow")
 	lb.await("the request is in flight", func(s core.Status) bool { return s.Pools[0].Nodes[0].InFlight == 1 })
 	tunnel.upgrade("/ws")
@@ -487,14 +489,18 @@ func TestListingIsAppliedAndVisibleToLaterChanges(t *testing.T) {
 
 func TestMendedEditsAreDescribed(t *testing.T) {
 	t.Parallel()
-	old, now := core.Stamp{Wall: 1}, core.Stamp{Wall: 2}
-	before, after := &core.Edits{Stamps: map[core.EditKey]core.Stamp{}, LastMerge: 2}, &core.Edits{Stamps: map[core.EditKey]core.Stamp{}, LastMerge: 1}
+	old := core.Stamp{Wall: 1}
+	now := core.Stamp{Wall: 2}
+	before := &core.Edits{Stamps: map[core.EditKey]core.Stamp{}, LastMerge: 2}
+	after := &core.Edits{Stamps: map[core.EditKey]core.Stamp{}, LastMerge: 1}
 	for _, k := range []core.EditKey{{Kind: "node", Pool: "fn", Name: "a"}, {Kind: "weight", Pool: "fn", Name: "a"}, {Kind: "hold", Pool: "fn", Name: "a"},
 		{Kind: "homes", Pool: "fn"}, {Kind: "pin", Pool: "fn", Name: "0a"}, {Kind: "pin", Pool: "fn", Name: "0b"}} {
-		before.Stamps[k], after.Stamps[k] = old, now
+		before.Stamps[k] = old
+		after.Stamps[k] = now
 	}
 	same := core.EditKey{Kind: "node", Pool: "fn", Name: "same"}
-	before.Stamps[same], after.Stamps[same] = old, old
+	before.Stamps[same] = old
+	after.Stamps[same] = old
 	want := []string{"date of the last contact with another balancer",
 		"pool fn: hold of node a", "pool fn: homes", "pool fn: node a", "pool fn: pins", "pool fn: weight of node a"}
 	if got := describeMendedEdits(before, after); !slices.Equal(got, want) {

@@ -51,7 +51,8 @@ func (b *Balancer) install(next *pendingConfig) {
 		l.retired = true
 	}
 	gone := slices.DeleteFunc(slices.Clone(b.inUse.listeners), func(l *listener) bool { return !l.retired || l.socket == nil })
-	b.inUse.cfg, b.inUse.listeners = next.cfg, append(slices.Clone(next.listeners), gone...)
+	b.inUse.cfg = next.cfg
+	b.inUse.listeners = append(slices.Clone(next.listeners), gone...)
 	b.inUse.mu.Unlock()
 
 	b.logs.Configure(next.cfg.Log)

@@ -22,7 +22,8 @@ const lateLimit = time.Second
 
 // use makes l the current access log.
 func (a *accessLog) use(l *accesslog.Log, g *group, log *slog.Logger) {
-	old, stop := a.current.Swap(l), a.stop
+	old := a.current.Swap(l)
+	stop := a.stop
 	a.stop = g.start("access log", func(ctx context.Context) error {
 		if err := l.Run(ctx); err != nil { // lost lines must not stop the balancer or fail its shutdown
 			log.Warn("the access log was not closed cleanly", "error", err)

@@ -14,7 +14,8 @@ func TestOlderProcessMovesClientsToNodeAddedAfterUpgrade(t *testing.T) {
 	t.Parallel()
 	first, _ := echo(t, "a")
 	second, _ := echo(t, "b")
-	dir, web := state(t), porttest.Free(t)
+	dir := state(t)
+	web := porttest.Free(t)
 	lb := upgradable(t, fmt.Sprintf(`
 listeners: { web: { address: %q, protocol: tcp } }
 routes: [ { key: 'bytes_until:\n', pool: fleet, redirect_to_node: "MOVED {node.name} {node.host}" } ]

@@ -60,7 +60,8 @@ func openWith(cfg *core.Config, o Options, open openStore) (*Balancer, error) {
 	broken := make(chan error, 1)
 	b := &Balancer{o: o, startConfig: withoutRouting(*cfg), logs: logging.New(o.LogTo, cfg.Log), changeLock: make(changeLock, 1),
 		lifecycle: lifecycle{started: time.Now(), failed: broken, watchesFiles: o.Load != nil, support: newGroup(broken), traffic: newGroup(broken), replaced: make(chan struct{})}}
-	b.o.Drain, b.o.UpgradeDrain = cmp.Or(o.Drain, DefaultDrain), cmp.Or(o.UpgradeDrain, DefaultUpgradeDrain)
+	b.o.Drain = cmp.Or(o.Drain, DefaultDrain)
+	b.o.UpgradeDrain = cmp.Or(o.UpgradeDrain, DefaultUpgradeDrain)
 	b.endRequested, b.requestEnd = context.WithCancel(context.Background())
 	b.ending, b.end = context.WithCancel(context.Background())
 	b.drainAborted, b.abortDrain = context.WithCancel(context.Background())
@@ -70,7 +71,8 @@ func openWith(cfg *core.Config, o Options, open openStore) (*Balancer, error) {
 	b.log = slog.New(b.events)
 	b.engine.loops = countLoops(cfg)
 	b.engine.permits = reserveProcs(b.engine.loops)
-	b.inUse.cfg, b.inUse.reloaded = &core.Config{}, core.ReloadStatus{At: b.started, By: "start", OK: true}
+	b.inUse.cfg = &core.Config{}
+	b.inUse.reloaded = core.ReloadStatus{At: b.started, By: "start", OK: true}
 
 	if cfg.State != "" {
 		if err := os.MkdirAll(cfg.State, stateMode); err != nil {
@@ -124,7 +126,10 @@ func openWith(cfg *core.Config, o Options, open openStore) (*Balancer, error) {
 // withoutRouting returns cfg without the parts that grow with routes and pools, so that retaining
 // it does not keep them in memory after a reload.
 func withoutRouting(cfg core.Config) *core.Config {
-	cfg.Listeners, cfg.Routes, cfg.Pools, cfg.Effective = nil, nil, nil, nil
+	cfg.Listeners = nil
+	cfg.Routes = nil
+	cfg.Pools = nil
+	cfg.Effective = nil
 	cfg.Texts = nil
 	return &cfg
 }
@@ -141,7 +146,9 @@ func (b *Balancer) openStorage(cfg *core.Config, open openStore, pending *pendin
 	if cfg.Gossip.Listen != "" {
 		self.ID = cfg.Gossip.Member
 	}
-	b.tables, b.sharesStore, b.storeID = &tablecache.Cache{}, s.Shared(), s.ID()
+	b.tables = &tablecache.Cache{}
+	b.sharesStore = s.Shared()
+	b.storeID = s.ID()
 	b.storage = persist.New(s, claim, persist.Options{Tables: b.tables, Log: b.log, Found: func(rev uint64) { b.ledger.Check(rev) }, Activity: b.activity, Self: self.Incarnation,
 		Freed:   func(bytes int) { b.engine.memory.NoteFreed(bytes) },
 		MayLead: func() bool { return b.snapshot.Load() != nil && b.acceptsChanges() == nil && !b.control.Yields() },
@@ -166,7 +173,8 @@ func (b *Balancer) openStorage(cfg *core.Config, open openStore, pending *pendin
 	others := peers.Options{Config: b.startConfig, Self: self, Replacing: b.o.Parent != nil, Replaced: b.replaced, Tables: b.tables, Log: b.log,
 		Edits: b.ledger.Edits, Merge: b.ledger.Merge, Unsaved: b.unsaved}
 	if b.sharesStore {
-		origin.Store, others.Store = s.ID(), s
+		origin.Store = s.ID()
+		others.Store = s
 		secret := s.Secret()
 		b.storeSecret = secret[:]
 	}
@@ -201,7 +209,10 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 		Key: b.Key, Table: b.Table, Explain: b.Explain, Reload: b.Reload, Upgrade: b.Upgrade, Stop: b.Stop, Rebalance: b.Rebalance, Preview: b.Preview, ChangeAsShown: b.ChangeAsShown,
 		Services: b.services.List, ControlService: b.services.Control, ServiceLogs: b.services.Logs, View: b.view.View, FollowView: b.view.Follow}
 	if !b.peers.Alone() {
-		o.Join, o.Forget, o.Keyring, o.ChangeKeyring = b.peers.Join, b.peers.Forget, b.peers.Keyring, b.peers.ChangeKeyring
+		o.Join = b.peers.Join
+		o.Forget = b.peers.Forget
+		o.Keyring = b.peers.Keyring
+		o.ChangeKeyring = b.peers.ChangeKeyring
 	}
 	o.Metrics = b.metrics
 	b.admin = admin.New(o)
@@ -313,7 +324,8 @@ func (b *Balancer) prepare(cfg *core.Config, open func(address string, n int, le
 		conf.ID = p.IDs[i]
 		conf.Retry = b.services.Retry(conf.Service)
 		if conf.ServedBy != "" {
-			next.listeners, next.tls = append(next.listeners, &listener{id: conf.ID, tls: listen.NewTLSState()}), append(next.tls, nil)
+			next.listeners = append(next.listeners, &listener{id: conf.ID, tls: listen.NewTLSState()})
+			next.tls = append(next.tls, nil)
 			continue
 		}
 		var l *listener
@@ -336,7 +348,8 @@ func (b *Balancer) prepare(cfg *core.Config, open func(address string, n int, le
 		if err != nil {
 			fail("listeners."+conf.Name+".tls", fmt.Errorf("listener %s: %w", conf.Name, err))
 		}
-		next.listeners, next.tls = append(next.listeners, l), append(next.tls, s)
+		next.listeners = append(next.listeners, l)
+		next.tls = append(next.tls, s)
 	}
 	b.prepareAdmin(next, func(address string) (net.Listener, error) { return opening(address, 1) }, fail)
 	if b.access.current.Load() == nil || cfg.Log.Access != b.config().Log.Access {

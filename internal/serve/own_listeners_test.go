@@ -43,7 +43,8 @@ func TestDiscoveredNodeThatIsAnOwnListenerIsLeftOut(t *testing.T) {
 
 func TestNoKindOfListingYieldsAnOwnListener(t *testing.T) {
 	t.Parallel()
-	web, metrics := porttest.Free(t), porttest.Free(t)
+	web := porttest.Free(t)
+	metrics := porttest.Free(t)
 	lb := start(t, fmt.Sprintf(`
 listeners: { web: { address: %q } }
 routes: [ { match: { path: /ws }, pool: api, port: ws }, { pool: api } ]
@@ -60,7 +61,8 @@ store: memory
 		"consul:api":     {Addr: metrics},
 		"kubernetes:api": {Addr: "127.0.0.1:3", Ports: map[string]uint16{"ws": webPort}},
 	} {
-		node.ID, node.Weight = "self", core.WeightOne
+		node.ID = "self"
+		node.Weight = core.WeightOne
 		if err := lb.List(t.Context(), core.Listing{Source: core.Source{Kind: kind}, Pool: "api", Nodes: []core.Node{node}}); err != nil {
 			t.Fatal(err)
 		}

@@ -13,7 +13,8 @@ import (
 // passwordsFeature loads the files of basic auth, and follows their changes. It does so apart from reloads,
 // so that an invalid configuration file cannot delay the removal of a user.
 func (b *Balancer) passwordsFeature() feature {
-	checker, watcher := b.engine.passwords, b.engine.usersWatcher
+	checker := b.engine.passwords
+	watcher := b.engine.usersWatcher
 	needed := make(chan struct{}) // closed for the first file; a watcher costs descriptors and wake-ups
 	startWatching := sync.OnceFunc(func() { close(needed) })
 	load := func(files []string) {

@@ -56,7 +56,7 @@ func (r *previewRig) previewDrain() *api.Preview {
 func (r *previewRig) drainGets(status int, c *apiclient.Client) {
 	r.t.Helper()
 	_, err := c.Drain(r.t.Context(), "fn", "a", api.Hold{})
-	if p, ok := errors.AsType[*apiclient.Problem](err); !(ok && p.Problem.Status == status || err == nil && status == 200) {
+	if p, ok := errors.AsType[*apiclient.Problem](err); !((ok && p.Problem.Status == status) || (err == nil && status == 200)) {
 		r.t.Fatalf("Drain of node a: error %v, want status %d", err, status)
 	}
 }
@@ -126,7 +126,7 @@ func TestADryRunChangesNothingAndIsRefusedLikeTheChange(t *testing.T) {
 			r.raw.do(c.method, path+odd, c.body, nil)
 		}
 		status := r.raw.do(c.method, path+"dry_run=true", c.body, &dry)
-		if after := traces(); after != before || status != c.status || status == 200 && (dry.Revision != r.Status().Revision || len(dry.Preview.Lines) == 0) {
+		if after := traces(); after != before || status != c.status || (status == 200 && (dry.Revision != r.Status().Revision || len(dry.Preview.Lines) == 0)) {
 			t.Fatalf("dry run of %s %s = %d %+v, want %d (with a preview at the current revision if 200) and no side effects; state before: %s, after: %s",
 				c.method, path, status, dry, c.status, before, after)
 		}

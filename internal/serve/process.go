@@ -109,8 +109,10 @@ func (b *Balancer) RunWithSignals(ctx context.Context, signals <-chan os.Signal)
 				if s == last && time.Since(lastAt) < duplicateSignalWindow {
 					continue
 				}
-				last, lastAt = s, time.Now()
-				if ends++; ends == 2 {
+				last = s
+				lastAt = time.Now()
+				ends++
+				if ends == 2 {
 					signal.Reset(os.Interrupt, syscall.SIGTERM)
 					b.AbortDrain()
 				}

@@ -55,7 +55,8 @@ func (b *Balancer) Reload(ctx context.Context, by string, dry bool) api.Reload {
 		return b.complete(api.Reload{Errors: []core.Mistake{{Code: codeNotNow, Message: err.Error()}}})
 	}
 	defer b.changeLock.unlock()
-	watcher, inUse := b.retry.watcher, b.config().Texts
+	watcher := b.retry.watcher
+	inUse := b.config().Texts
 	halfWritten := watcher.BeginRead()
 	isInUse := func(name string) bool { return inUse[name] != nil }
 	cfg, r, missed := b.readConfig(func(name string, read func(string) ([]byte, error), list bool) ([]byte, error) {
@@ -117,7 +118,8 @@ func withSandboxHints(errors []core.Mistake) []core.Mistake {
 
 // complete fills in the derived fields of r.
 func (b *Balancer) complete(r api.Reload) api.Reload {
-	r.OK, r.Digest = len(r.Errors) == 0, b.config().Digest.String()
+	r.OK = len(r.Errors) == 0
+	r.Digest = b.config().Digest.String()
 	r.Errors = withSandboxHints(r.Errors)
 	if !r.OK || r.Changes == nil {
 		r.Changes = []string{}
@@ -174,7 +176,8 @@ func restartMistakes(was, now *core.Config) (ms []core.Mistake) {
 		if s.was == s.now {
 			continue
 		}
-		from, to := cmp.Or(config.WithoutPassword(s.was), "off"), cmp.Or(config.WithoutPassword(s.now), "off")
+		from := cmp.Or(config.WithoutPassword(s.was), "off")
+		to := cmp.Or(config.WithoutPassword(s.now), "off")
 		text := fmt.Sprintf("%s cannot change from %s to %s while the balancer runs", s.path, from, to)
 		if from == to {
 			text = s.path + ": the password cannot change while the balancer runs"
@@ -214,9 +217,11 @@ func (b *Balancer) apply(cfg *core.Config) []core.Mistake {
 		return listen.OpenOverlapping(address, n, held, leaving)
 	})
 	if len(problems) == 0 {
-		path, err := "services", b.applyServices(next)
+		path := "services"
+		err := b.applyServices(next)
 		if err == nil {
-			path, err = "", b.configure(b.config(), cfg)
+			path = ""
+			err = b.configure(b.config(), cfg)
 		}
 		if err == nil {
 			b.install(next)

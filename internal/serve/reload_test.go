@@ -35,7 +35,9 @@ func TestConnectionsSurviveListenerRenameAndReorder(t *testing.T) {
 listeners: { one: { address: %q }, two: { address: %q } }
 pools: { fn: { nodes: [ %s ] } }
 `, a, b, node), testOptions{})
-	idle, busy, tunnel := dial(t, a), dial(t, a), dial(t, b)
+	idle := dial(t, a)
+	busy := dial(t, a)
+	tunnel := dial(t, b)
 	busy.send("/slow")
 	lb.await("the request is in flight", func(s core.Status) bool { return s.Pools[0].InFlight == 1 })
 	idle.get("/x") // not earlier, because it may still count as in flight when its response arrives
@@ -80,7 +82,9 @@ listeners: { one: { address: %q }, two: { address: %q } }
 pools: { fn: { nodes: [ %s ] } }
 `, a, b, node)
 	lb := start(t, both, testOptions{})
-	stays, idle, tunnel := dial(t, a), dial(t, b), dial(t, b)
+	stays := dial(t, a)
+	idle := dial(t, b)
+	tunnel := dial(t, b)
 	stays.get("/x")
 	idle.get("/x")
 	tunnel.upgrade("/ws")
@@ -184,7 +188,8 @@ func TestFailedReloadLeavesNothingBehind(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer busy.Close()
-	old, fresh := porttest.Free(t), porttest.Free(t)
+	old := porttest.Free(t)
+	fresh := porttest.Free(t)
 	lb := start(t, fmt.Sprintf("listeners: { web: { address: %q } }\npools: { fn: { nodes: [ %s ] } }\n", old, node), testOptions{})
 	lb.write(fmt.Sprintf("listeners: { new: { address: %q }, taken: { address: %q } }\npools: { fn: { nodes: [ %s ] } }\n", fresh, busy.Addr(), node))
 	for range 2 { // a socket leaked by the first attempt would add an error to the second
@@ -240,7 +245,8 @@ func TestDryReloadReportsChangesWithoutApplyingThem(t *testing.T) {
 func TestReloadWithoutFileRereadsCertificates(t *testing.T) {
 	t.Parallel()
 	node, _ := echo(t, "n")
-	ca, file := pkitest.New(t, "ca"), filepath.Join(t.TempDir(), "both.pem")
+	ca := pkitest.New(t, "ca")
+	file := filepath.Join(t.TempDir(), "both.pem")
 	issue := func(name string) {
 		leaf := ca.Issue(t, nil, name)
 		if err := os.WriteFile(file, slices.Concat(leaf.PEM, leaf.KeyPEM), 0o600); err != nil {
@@ -269,7 +275,8 @@ func TestTheAccessLogMovesToAnotherFileWithoutLosingLines(t *testing.T) {
 	conf := func(file string) string {
 		return fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\nlog: { access: %s }\n", node, file)
 	}
-	one, two := filepath.Join(dir, "one.log"), filepath.Join(dir, "two.log")
+	one := filepath.Join(dir, "one.log")
+	two := filepath.Join(dir, "two.log")
 	lb := start(t, conf(one), testOptions{})
 	conn := dial(t, lb.addr("web"))
 	conn.get("/before")
@@ -366,7 +373,8 @@ func TestADrainingBalancerRefusesReloadsAndChanges(t *testing.T) {
 
 func TestStoreChangeErrorOmitsPassword(t *testing.T) {
 	t.Parallel()
-	a, b := &core.Config{Store: "postgres://roost:hush@db/roost"}, &core.Config{Store: "postgres://roost:hush-hush@db/roost"}
+	a := &core.Config{Store: "postgres://roost:hush@db/roost"}
+	b := &core.Config{Store: "postgres://roost:hush-hush@db/roost"}
 	c := &core.Config{Store: "mysql://roost:hush@db/roost"}
 	for now, want := range map[*core.Config]string{b: "the password", c: "to mysql://roost@db/roost"} {
 		if ms := restartMistakes(a, now); len(ms) != 1 || !strings.Contains(ms[0].Message, want) || strings.Contains(ms[0].Message, "hush") {

@@ -106,7 +106,8 @@ func TestTenCallsOfAnIdleFunctionReachOneNode(t *testing.T) {
 
 func TestDrainFinishesRequestsAndRefusesNewConnections(t *testing.T) {
 	t.Parallel()
-	arrived, release := make(chan struct{}), make(chan struct{})
+	arrived := make(chan struct{})
+	release := make(chan struct{})
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		close(arrived)
 		<-release

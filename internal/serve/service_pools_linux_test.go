@@ -106,7 +106,7 @@ func TestKeysKeepTheirInstance(t *testing.T) {
 		t.Errorf("the stopped service has %d instances and %d starts, want 0 and 2", s.Instances, s.Starts)
 	}
 	for _, n := range lb.Status().Pools[0].Nodes {
-		if n.Verdict != "well" && n.Verdict != "unproven" || n.Effective != 1 {
+		if (n.Verdict != "well" && n.Verdict != "unproven") || n.Effective != 1 {
 			t.Errorf("status of a stopped instance's node = %+v, want verdict well or unproven and effective weight 1", n)
 		}
 	}
@@ -225,8 +225,11 @@ func TestAnUpgradeWithoutStateKeepsServices(t *testing.T) {
 func TestServiceChangesAreRetriedAfterUpgrade(t *testing.T) {
 	t.Parallel()
 	backend, _ := echo(t, "pool")
-	one, two, taken := porttest.Free(t), porttest.Free(t), porttest.Free(t)
-	dir, service := state(t), nodejs(t)
+	one := porttest.Free(t)
+	two := porttest.Free(t)
+	taken := porttest.Free(t)
+	dir := state(t)
+	service := nodejs(t)
 	text := "listeners: { one: { address: %q%s }, two: { address: %q%s }%s }\npools: { fn: { nodes: [ %q ] } }\n%sstate: %s\nadmin: { listen: off }\n"
 	lb := upgradable(t, fmt.Sprintf(text, one, ", service: shop", two, "", "", backend, service, dir))
 	ln, err := net.Listen("tcp", taken)

@@ -33,7 +33,9 @@ func (b *Balancer) moveInstances(ctx context.Context) error {
 // the engine and a service, its socket moves too, so missing sockets in next.listeners are filled
 // in from the supervisor. If the supervisor rejects the services, nothing has changed.
 func (b *Balancer) applyServices(next *pendingConfig) error {
-	given, leaving, beside := slices.Clone(b.inUse.claimed), []*listener{}, []*listener{}
+	given := slices.Clone(b.inUse.claimed)
+	leaving := []*listener{}
+	beside := []*listener{}
 	for _, l := range next.retire {
 		taken := func(how func(a, b string) bool) bool {
 			return l.socket != nil && slices.ContainsFunc(next.cfg.Listeners, func(c core.Listener) bool { return c.Service != "" && how(c.Address, l.conf.Address) })

@@ -41,7 +41,8 @@ func TestBrokenServiceBehindAPoolGetsTheErrorPage(t *testing.T) {
 	for _, first := range []string{"GET", "POST"} {
 		t.Run(first, func(t *testing.T) {
 			t.Parallel()
-			page, fixed := filepath.Join(t.TempDir(), "sorry.html"), filepath.Join(t.TempDir(), "fixed")
+			page := filepath.Join(t.TempDir(), "sorry.html")
+			fixed := filepath.Join(t.TempDir(), "fixed")
 			if err := os.WriteFile(page, []byte("<p>Back soon: {code}</p>"), 0o644); err != nil {
 				t.Fatal(err)
 			}

@@ -213,7 +213,8 @@ func TestLateRequestIsServedWhenAddressMovesToService(t *testing.T) {
 func TestReloadRejectedBySupervisorChangesNothing(t *testing.T) {
 	t.Parallel()
 	backend, _ := echo(t, "pool")
-	web, taken := porttest.Free(t), porttest.Free(t)
+	web := porttest.Free(t)
+	taken := porttest.Free(t)
 	lb := start(t, fmt.Sprintf("listeners: { web: { address: %q } }\npools: { fn: { nodes: [ %q ] } }\n", web, backend), testOptions{})
 	stop := startLoad(t, "http://"+web+"/x", func(status int, body string) bool { return status == 200 && body == "pool /x" })
 	defer stop()
@@ -292,7 +293,8 @@ func killSupervisor(t *testing.T, dir string) {
 
 func TestKilledSupervisorIsReplaced(t *testing.T) {
 	t.Parallel()
-	dir, web := state(t), porttest.Free(t)
+	dir := state(t)
+	web := porttest.Free(t)
 	lb := start(t, fmt.Sprintf("listeners: { web: { address: %q, service: shop } }\n%sstate: %s\nadmin: { listen: off }\n", web, nodejs(t), dir), testOptions{})
 	if body := getOnce(t, web); body != "page" {
 		t.Errorf("body before the supervisor was killed = %q, want \"page\"", body)
@@ -326,7 +328,8 @@ func TestBalancersWithoutStateHaveTheirOwnServices(t *testing.T) {
 // A second balancer in a state directory starts with a warning, but must not touch the first balancer's services.
 func TestServicesBelongToOneBalancer(t *testing.T) {
 	t.Parallel()
-	dir, web := state(t), porttest.Free(t)
+	dir := state(t)
+	web := porttest.Free(t)
 	service := python(t)
 	text := func(web, name string) string {
 		return fmt.Sprintf("listeners: { web: { address: %q, service: shop } }\n%sstate: %s\nadmin: { listen: off, socket: %s/%s.sock }\n", web, service, dir, dir, name)
@@ -349,7 +352,8 @@ func TestServicesBelongToOneBalancer(t *testing.T) {
 // systemd runs the supervisor in its own unit and restarts it. A supervisor started by the balancer would inherit the limits of the balancer's unit.
 func TestABalancerWaitsForASupervisorThatItDidNotStart(t *testing.T) {
 	t.Parallel()
-	dir, web := state(t), porttest.Free(t)
+	dir := state(t)
+	web := porttest.Free(t)
 	socket := filepath.Join(dir, "services.sock")
 	unit := func() *exec.Cmd {
 		c := exec.Command(os.Args[0], "supervise", "--socket", socket, "--state", filepath.Join(dir, "services"))
@@ -390,7 +394,8 @@ func TestABalancerWaitsForASupervisorThatItDidNotStart(t *testing.T) {
 // A service keeps serving when its balancer is killed. The next balancer adopts it and is upgraded, without restarting it.
 func TestServicesOutliveTheirBalancer(t *testing.T) {
 	t.Parallel()
-	dir, web := state(t), porttest.Free(t)
+	dir := state(t)
+	web := porttest.Free(t)
 	text := fmt.Sprintf("listeners: { web: { address: %q, service: shop } }\n%sstate: %s\nadmin: { listen: off }\n", web, python(t), dir)
 	file := filepath.Join(t.TempDir(), "roost.yaml")
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {

@@ -37,7 +37,8 @@ func newZone(t *testing.T) *zone {
 		t.Fatal(err)
 	}
 	z := &zone{address: pc.LocalAddr().String()}
-	started, ended := make(chan struct{}), make(chan struct{})
+	started := make(chan struct{})
+	ended := make(chan struct{})
 	s := &dns.Server{PacketConn: pc, Handler: z, NotifyStartedFunc: func() { close(started) }}
 	go func() { defer close(ended); s.ActivateAndServe() }()
 	<-started
@@ -60,7 +61,8 @@ func (z *zone) ServeDNS(w dns.ResponseWriter, r *dns.Msg) {
 		ip, port, _ := net.SplitHostPort(address)
 		srv, _ := dns.NewRR(fmt.Sprintf("_http._tcp.api.internal. 1 SRV 0 0 %s %s.internal.", port, name))
 		a, _ := dns.NewRR(fmt.Sprintf("%s.internal. 1 A %s", name, ip))
-		m.Answer, m.Extra = append(m.Answer, srv), append(m.Extra, a)
+		m.Answer = append(m.Answer, srv)
+		m.Extra = append(m.Extra, a)
 	}
 	w.WriteMsg(m)
 }
@@ -186,7 +188,8 @@ func (r *registry) set(f func()) {
 
 func (r *registry) ServeHTTP(w http.ResponseWriter, q *http.Request) {
 	r.mu.Lock()
-	pause, away := r.pause, r.away
+	pause := r.pause
+	away := r.away
 	r.mu.Unlock()
 	if away {
 		panic(http.ErrAbortHandler)
@@ -196,7 +199,9 @@ func (r *registry) ServeHTTP(w http.ResponseWriter, q *http.Request) {
 	streams := q.FormValue("watch") != "" || q.URL.Path == "/events"
 	for streams || after > 0 {
 		r.mu.Lock()
-		version, changed, away := r.version, r.changed, r.away
+		version := r.version
+		changed := r.changed
+		away := r.away
 		r.mu.Unlock()
 		switch {
 		case away:
@@ -207,7 +212,8 @@ func (r *registry) ServeHTTP(w http.ResponseWriter, q *http.Request) {
 			fmt.Fprint(w, `{"type":"ERROR","object":{"code":410}}`)
 			return
 		case version != after:
-			streams, after = false, 0
+			streams = false
+			after = 0
 			continue
 		}
 		if streams {
@@ -237,7 +243,8 @@ func (r *registry) ServeHTTP(w http.ResponseWriter, q *http.Request) {
 	w.Header().Set("X-Consul-Index", strconv.Itoa(r.version))
 	w.Header().Set("Content-Length", strconv.Itoa(len(text)))
 	if r.cut {
-		r.cut, text = false, text[:len(text)/2]
+		r.cut = false
+		text = text[:len(text)/2]
 	}
 	fmt.Fprint(w, text)
 }
@@ -300,12 +307,21 @@ func TestTrafficSurvivesMisbehavingSource(t *testing.T) {
 	}
 	r.set(func() { r.nodes = []string{nodes[3], nodes[2], nodes[0], nodes[1]} })
 	await("after a reordered list with a new node", nodes...)
-	r.set(func() { r.nodes, r.pause = nodes[1:], time.Second })
+	r.set(func() {
+		r.nodes = nodes[1:]
+		r.pause = time.Second
+	})
 	await("after a slow response", nodes[1:]...)
-	r.set(func() { r.nodes, r.pause = nil, 0 })
+	r.set(func() {
+		r.nodes = nil
+		r.pause = 0
+	})
 	lb.log.await(0, "node source lost more than half of its nodes")
 	await("after an empty list", nodes[1:]...)
-	r.set(func() { r.nodes, r.cut = nodes, true })
+	r.set(func() {
+		r.nodes = nodes
+		r.cut = true
+	})
 	await("after a truncated response", nodes...)
 	r.set(func() { r.nodes = nodes[:3] })
 	await("after a node was removed", nodes[:3]...)
@@ -315,7 +331,10 @@ func TestTrafficSurvivesMisbehavingSource(t *testing.T) {
 		return !slices.ContainsFunc(s.Pools, func(p core.PoolStatus) bool { return p.Sources[0].SilentSince == nil })
 	})
 	await("while the sources are down", nodes[:3]...)
-	r.set(func() { r.away, r.nodes = false, nodes[2:] })
+	r.set(func() {
+		r.away = false
+		r.nodes = nodes[2:]
+	})
 	await("after the sources recovered", nodes[2:]...)
 	ends.Store(true)
 	clients.Wait()

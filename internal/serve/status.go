@@ -22,7 +22,10 @@ func (b *Balancer) config() *core.Config {
 // Status returns control's status, extended with the state of the other components.
 func (b *Balancer) Status() core.Status {
 	s := b.control.Status()
-	s.Version, s.Started, s.PID, s.Draining = b.o.Version, b.started, os.Getpid(), b.draining.Load()
+	s.Version = b.o.Version
+	s.Started = b.started
+	s.PID = os.Getpid()
+	s.Draining = b.draining.Load()
 	s.Ready = b.ready() == nil
 	s.Members.Seeds = b.peers.Seeds()
 	s.Members.Lags = b.peers.Lags()
@@ -39,7 +42,8 @@ func (b *Balancer) Status() core.Status {
 		s.Members.Members = slices.Clone(s.Members.Members)
 		for i := range s.Members.Members {
 			if m := &s.Members.Members[i]; m.ID == s.Members.Self {
-				m.Address, m.Since = cluster.Self().Addr, b.started
+				m.Address = cluster.Self().Addr
+				m.Since = b.started
 			}
 		}
 	}
@@ -64,7 +68,8 @@ func (b *Balancer) listenerStatus() []core.ListenerStatus {
 			ServedBy: l.conf.ServedBy, TLS: l.conf.TLS != nil}
 		b.engine.DescribeListener(l.id, &l.conf.Settings, &ls[i])
 		if certs := l.tls.Certs(); certs != nil {
-			ls[i].TLS, ls[i].Certificates = true, certs.Status()
+			ls[i].TLS = true
+			ls[i].Certificates = certs.Status()
 		}
 	}
 	return ls
@@ -214,7 +219,8 @@ func explainPins(pins []api.Pin, intents []core.PinIntent, by string) {
 			was := pins[i]
 			pins[i] = (api.Pin{Key: in.Key, Nodes: in.Nodes, Homes: in.Homes, By: by})
 			if was.By != "" && (was.Homes != in.Homes || !slices.Equal(was.Nodes, in.Nodes)) {
-				pins[i].ListedNodes, pins[i].ListedHomes = was.Nodes, was.Homes
+				pins[i].ListedNodes = was.Nodes
+				pins[i].ListedHomes = was.Homes
 			}
 		}
 	}

@@ -148,7 +148,7 @@ func (b *Balancer) firstTables(inherited []byte) (*core.Manifest, []*core.Table,
 		if err != nil {
 			return nil, nil, fmt.Errorf("read the tables of the running process: %w", err)
 		}
-		if stored == nil || from == b.storeID && m.Epoch.Compare(stored.Epoch) > 0 {
+		if stored == nil || (from == b.storeID && m.Epoch.Compare(stored.Epoch) > 0) {
 			b.storage.Keep(m, theirs)
 			return m, theirs, nil
 		}

@@ -96,7 +96,8 @@ func (b *Balancer) startChild(ctx context.Context) (*upgrade.Child, error) {
 	defer cancel()
 	defer context.AfterFunc(b.ending, cancel)() // shutdown cancels the upgrade
 	o := *b.o.Program
-	o.Files, o.Env = handover.Files, slices.Concat(o.Env, []string{handover.Env}, b.services.Environment())
+	o.Files = handover.Files
+	o.Env = slices.Concat(o.Env, []string{handover.Env}, b.services.Environment())
 	o.State, o.NeedsState = b.stateForSuccessor(ctx)
 	var theirs func() []upgrade.Open
 	o.Older, theirs = b.older.Links()

@@ -88,11 +88,13 @@ func TestUpgradeRefusesNoConnectionAndKeepsOpenOnes(t *testing.T) {
 	node, release := echo(t, "n")
 	twin, release2 := echo(t, "n")
 	dir := state(t)
-	web, admin := porttest.Free(t), porttest.Free(t)
+	web := porttest.Free(t)
+	admin := porttest.Free(t)
 	lb := upgradable(t, fmt.Sprintf("listeners: { web: { address: %q } }\npools: { fn: { nodes: [ n=%s, m=%s ], health: { probe: none } } }\nstate: %s\nadmin: { listen: %s }\n", web, node, twin, dir, admin))
 	lb.change(core.SetWeight{Pool: "fn", Node: "n", Weight: 3000})
 	homes := lb.homes("fn")
-	tunnel, busy := dial(t, web), dial(t, web)
+	tunnel := dial(t, web)
+	busy := dial(t, web)
 	tunnel.upgrade("/ws")
 	busy.send("/slow")
 	lb.await("the request is in flight", func(s core.Status) bool { return s.Listeners[0].Connections == 2 && s.Pools[0].InFlight >= 1 })
@@ -186,7 +188,8 @@ func TestUpgradeRefusesNoConnectionAndKeepsOpenOnes(t *testing.T) {
 func TestReplacedProcessStillAnswersPendingQueries(t *testing.T) {
 	t.Parallel()
 	node, _ := echo(t, "n")
-	dir, web := state(t), porttest.Free(t)
+	dir := state(t)
+	web := porttest.Free(t)
 	lb := upgradable(t, fmt.Sprintf("listeners: { web: { address: %q } }\npools: { fn: { nodes: [ %s ] } }\nstate: %s\nadmin: { listen: off }\n", web, node, dir))
 	dial(t, web).upgrade("/ws") // keeps the old process running
 	stop := make(chan struct{})
@@ -302,7 +305,9 @@ func TestInheritedSocketsAreServedOrLoggedAndClosed(t *testing.T) {
 	lb.write(fmt.Sprintf("listeners: { web: { address: %q } }\npools: { fn: { nodes: [ %s ] } }\n", sockets[0].Address, node))
 	log := newLogLines(t)
 	cmd := exec.Command(os.Args[0])
-	cmd.Env, cmd.Stderr, cmd.ExtraFiles = append(os.Environ(), childRole+"="+lb.file, handover.Env), log, handover.Files
+	cmd.Env = append(os.Environ(), childRole+"="+lb.file, handover.Env)
+	cmd.Stderr = log
+	cmd.ExtraFiles = handover.Files
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}

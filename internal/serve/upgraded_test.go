@@ -24,9 +24,11 @@ import (
 func TestConnectionsFromBeforeUpgradeAreCountedAndClosed(t *testing.T) {
 	t.Parallel()
 	node, release := echo(t, "n")
-	dir, web := state(t), porttest.Free(t)
+	dir := state(t)
+	web := porttest.Free(t)
 	lb := upgradable(t, fmt.Sprintf("listeners: { web: { address: %q } }\npools: { fn: { nodes: [ n=%s ], health: { probe: none } } }\nstate: %s\nadmin: { listen: off }\n", web, node, dir))
-	tunnel, busy := dial(t, web), dial(t, web)
+	tunnel := dial(t, web)
+	busy := dial(t, web)
 	tunnel.upgrade("/ws")
 	busy.send("/slow")
 	lb.await("the request is in flight", func(s core.Status) bool { return s.Pools[0].InFlight == 1 })

@@ -69,7 +69,8 @@ func TestCameHomeShareMatchesClientCount(t *testing.T) {
 	var home, cold float64
 	served := map[string]bool{} // by node and key
 	round := func() *api.View {
-		c, first := dial(t, lb.addr("web")), len(served) == 0
+		c := dial(t, lb.addr("web"))
+		first := len(served) == 0
 		for key := range keys {
 			body, _ := c.get(fmt.Sprint("/", key))
 			if served[body] {
@@ -128,7 +129,8 @@ func TestAStreamOfViewsEndsWithTheBalancer(t *testing.T) {
 	if p, ok := errors.AsType[*apiclient.Problem](operator.FollowView(ctx, api.Screen{Pool: "no&ne"}, nil)); !ok || p.Problem.Code != core.CodeNoPool {
 		t.Errorf("FollowView of an unknown pool = %v, want code %s", p, core.CodeNoPool)
 	}
-	c, ended := dial(t, lb.addr("web")), errors.New("the stream never showed the key")
+	c := dial(t, lb.addr("web"))
+	ended := errors.New("the stream never showed the key")
 	err := operator.FollowView(ctx, api.Screen{Pool: "fn"}, func(v *api.View) {
 		if v.Nodes[0].Warm == 0 {
 			c.get("/key")
@@ -162,7 +164,8 @@ func BenchmarkViewerOf1000Nodes(b *testing.B) {
 	}
 	const seconds = 20
 	percentOfCore := func() float64 {
-		before, tick := cpu(), time.Tick(time.Second)
+		before := cpu()
+		tick := time.Tick(time.Second)
 		for s := range seconds {
 			for i, n := range lb.snapshot.Load().Pools[0].Nodes { // the cost of real requests would hide the viewer's
 				n.Live.Requests.Add(uint64(100 + s*(i+20)%500))

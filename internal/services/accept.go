@@ -44,7 +44,8 @@ func acceptModeOf(s *protocol.Status) acceptMode {
 
 // follow starts or stops accepting for a service according to its new status.
 func (a *acceptors) follow(ctx context.Context, status protocol.Status) {
-	id, mode := status.ID, acceptModeOf(&status)
+	id := status.ID
+	mode := acceptModeOf(&status)
 	if status.State == core.ServiceRemoved {
 		mode = leaveToProgram
 	}

@@ -17,7 +17,7 @@ func (s *Services) noteChanged(next []core.Service) {
 	changed := map[core.ServiceID]bool{}
 	for _, w := range next {
 		name, _ := serviceOf(w.ID)
-		if old, known := before[w.ID]; s.changed[name] || known && !lifecycle.SameVersion(old, w) {
+		if old, known := before[w.ID]; s.changed[name] || (known && !lifecycle.SameVersion(old, w)) {
 			changed[name] = true
 		}
 	}

@@ -18,7 +18,8 @@ import (
 func (s *Services) End(ctx context.Context, within time.Duration) {
 	s.stopWatching()
 	s.mu.Lock()
-	client, ours := s.client, s.started || s.applied
+	client := s.client
+	ours := s.started || s.applied
 	s.mu.Unlock()
 	forwarding, cancel := context.WithTimeout(ctx, cmp.Or(within, lifecycle.ShutdownTime(s.configured())))
 	defer cancel()

@@ -100,12 +100,17 @@ func sum(list []core.ServiceStatus) core.ServiceStatus {
 			all.Started = s.Started
 		}
 		if s.Woken != nil && (all.Woken == nil || s.Woken.After(*all.Woken)) {
-			all.Woken, all.WakeSeconds, all.WokenBy = s.Woken, s.WakeSeconds, s.WokenBy
+			all.Woken = s.Woken
+			all.WakeSeconds = s.WakeSeconds
+			all.WokenBy = s.WokenBy
 		}
-		all.Problem, all.Relayed, all.Refusing = cmp.Or(all.Problem, s.Problem), cmp.Or(all.Relayed, s.Relayed), all.Refusing || s.Refusing
+		all.Problem = cmp.Or(all.Problem, s.Problem)
+		all.Relayed = cmp.Or(all.Relayed, s.Relayed)
+		all.Refusing = all.Refusing || s.Refusing
 		all.KeptUpBy = cmp.Or(all.KeptUpBy, s.KeptUpBy)
 		if s.Crashed != nil && (all.Crashed == nil || s.Crashed.After(*all.Crashed)) {
-			all.Crashed, all.Crash = s.Crashed, s.Crash
+			all.Crashed = s.Crashed
+			all.Crash = s.Crash
 		}
 		all.Crashes += s.Crashes
 		all.Starts += s.Starts

@@ -28,7 +28,8 @@ func (s *Services) Finish(ctx context.Context) {
 	s.updateMu.Lock()
 	defer s.updateMu.Unlock()
 	s.mu.Lock()
-	leaving, wanted := s.leaving, s.wanted
+	leaving := s.leaving
+	wanted := s.wanted
 	s.leaving = nil
 	s.mu.Unlock()
 	if len(leaving) == 0 {
@@ -48,7 +49,8 @@ func (s *Services) Finish(ctx context.Context) {
 // sends their requests to other nodes. A program that is ready serves its queue itself before it stops.
 func (s *Services) returnWaitingClients(ctx context.Context, id core.ServiceID) {
 	s.mu.Lock()
-	status, local := s.states[id], s.local(id)
+	status := s.states[id]
+	local := s.local(id)
 	s.mu.Unlock()
 	if isReady(&status) {
 		return

@@ -60,7 +60,8 @@ const acceptPause = 100
 
 // accept accepts from socket until the listener is closed or the socket is shut down.
 func (l *listener) accept(socket, wake *os.File) {
-	fd, woken := -1, -1
+	fd := -1
+	woken := -1
 	for file, number := range map[*os.File]*int{socket: &fd, wake: &woken} {
 		raw, err := file.SyscallConn()
 		if err != nil {

@@ -19,5 +19,7 @@ func (s *Services) Environment() []string {
 
 // use sets the supervisor's directory, and the temporary directory to remove at shutdown.
 func (s *Services) use(dir, temporary string) {
-	s.socket, s.dir, s.temporary = filepath.Join(dir, "services.sock"), filepath.Join(dir, "services"), temporary
+	s.socket = filepath.Join(dir, "services.sock")
+	s.dir = filepath.Join(dir, "services")
+	s.temporary = temporary
 }

@@ -40,7 +40,8 @@ func supervised(cfg *core.Config) (all []core.Service) {
 			s.Group = s.ID
 		}
 		if !slices.ContainsFunc(cfg.Pools, func(p core.Pool) bool { return p.Service == s.ID }) {
-			all, instances[s.ID] = append(all, s), []core.ServiceID{s.ID}
+			all = append(all, s)
+			instances[s.ID] = []core.ServiceID{s.ID}
 			continue
 		}
 		s.Ready.Host, s.Ready.HostIsGuess = routedHost(cfg, s.ID)
@@ -48,11 +49,15 @@ func supervised(cfg *core.Config) (all []core.Service) {
 		s.OwnsKeys = slices.ContainsFunc(cfg.Pools, func(p core.Pool) bool { return p.Service == s.ID && p.Intent.Policy.Owner != core.Shared })
 		for i := 1; i <= s.Max; i++ {
 			one := s
-			one.ID, one.Min, one.Max, one.Listeners = instanceID(s.ID, i), 0, 1, nil
+			one.ID = instanceID(s.ID, i)
+			one.Min = 0
+			one.Max = 1
+			one.Listeners = nil
 			if i <= s.Min {
 				one.Min = 1
 			}
-			all, instances[s.ID] = append(all, one), append(instances[s.ID], one.ID)
+			all = append(all, one)
+			instances[s.ID] = append(instances[s.ID], one.ID)
 		}
 	}
 	for i := range all {

@@ -88,7 +88,8 @@ type Services struct {
 func New(cfg *core.Config, o Options) *Services {
 	s := &Services{o: o, limit: applyTimeout, blocking: make(chan struct{}, 1), scaling: make(chan struct{}, 1),
 		states: map[core.ServiceID]protocol.Status{}, locals: map[core.ServiceID]*localNode{}}
-	dir, temporary := os.Getenv(dirVariable), os.Getenv(temporaryVariable)
+	dir := os.Getenv(dirVariable)
+	temporary := os.Getenv(temporaryVariable)
 	os.Unsetenv(dirVariable) // keep it out of programs' environments
 	os.Unsetenv(temporaryVariable)
 	s.inherited = dir != ""
@@ -184,7 +185,8 @@ func (s *Services) Holds(address string) bool {
 // Instances that are no longer wanted keep running until Finish, because requests are still routed
 // to them.
 func (s *Services) Apply(ctx context.Context, cfg *core.Config, given []listen.Socket, stop func()) (released []listen.Socket, err error) {
-	wanted, atStart := supervised(cfg), !s.applyCalled.Swap(true)
+	wanted := supervised(cfg)
+	atStart := !s.applyCalled.Swap(true)
 	if len(wanted) == 0 && s.Client() == nil {
 		return nil, nil
 	}
@@ -218,14 +220,16 @@ func (s *Services) Apply(ctx context.Context, cfg *core.Config, given []listen.S
 	defer cancel()
 	leaving := s.leavingInstances(wanted)
 	s.mu.Lock()
-	blocked, tolerant := s.blocked, s.o.Tolerant && atStart && len(cfg.Listeners) > 1
+	blocked := s.blocked
+	tolerant := s.o.Tolerant && atStart && len(cfg.Listeners) > 1
 	s.mu.Unlock()
 	moved, err := s.applyExcept(ctx, client, slices.Concat(wanted, leaving), files, func(id core.ServiceID) bool { return tolerant || blocked[id] })
 	if err != nil {
 		for _, f := range undo {
 			f()
 		}
-		moved, files = files, nil
+		moved = files
+		files = nil
 	}
 	released, lerr := listeners(moved)
 	if err = errors.Join(err, lerr); err != nil {
@@ -233,7 +237,9 @@ func (s *Services) Apply(ctx context.Context, cfg *core.Config, given []listen.S
 	}
 	s.mu.Lock()
 	s.noteChanged(wanted)
-	s.wanted, s.applied, s.leaving = wanted, true, leaving
+	s.wanted = wanted
+	s.applied = true
+	s.leaving = leaving
 	s.forgetLocals(cfg)
 	s.setScalers(cfg)
 	s.mu.Unlock()
@@ -289,9 +295,11 @@ func (s *Services) connect(ctx context.Context) (*protocol.Client, error) {
 		return nil, fmt.Errorf("%w; it is managed externally, so start it again, for example with systemctl start roost-services", err)
 	}
 	if starts {
-		o, args := supervisor.Options{Socket: s.socket, State: s.dir, Version: s.o.Version}, []string{"supervise", "--socket", s.socket, "--state", s.dir, "--with-balancer"}
+		o := supervisor.Options{Socket: s.socket, State: s.dir, Version: s.o.Version}
+		args := []string{"supervise", "--socket", s.socket, "--state", s.dir, "--with-balancer"}
 		if s.o.Temporary {
-			o.Alone, args = abandonedTimeout, append(args, "--alone", abandonedTimeout.String())
+			o.Alone = abandonedTimeout
+			args = append(args, "--alone", abandonedTimeout.String())
 		}
 		c, err = supervisor.Start(ctx, o, args...)
 	}
@@ -310,7 +318,8 @@ func (s *Services) connect(ctx context.Context) (*protocol.Client, error) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.client, s.started = c, s.started || starts
+	s.client = c
+	s.started = s.started || starts
 	return c, nil
 }
 

@@ -84,7 +84,8 @@ func TestSupervisorOfAnotherBuildIsUpgradedOnce(t *testing.T) {
 		t.Fatalf("Build(ThisBinary) = %q, want a nonempty ID equal to that of os.Executable() (%q, %v)", ours, path, err)
 	}
 	for build, want := range map[string]int{ours: 0, "another": 1, "": 1} {
-		dir, m := t.TempDir(), mock{build: build}
+		dir := t.TempDir()
+		m := mock{build: build}
 		m.supervise(t, dir)
 		s := New(&core.Config{State: dir}, Options{Version: "devel", Log: slog.New(slog.DiscardHandler)})
 		for range 2 {
@@ -110,7 +111,9 @@ func (f writerFunc) Write(p []byte) (int, error) {
 
 func TestCallsToHungSupervisorTimeOut(t *testing.T) {
 	for _, hangs := range []string{"apply", "upgrade"} {
-		dir, m, over := t.TempDir(), mock{build: "another"}, make(chan struct{})
+		dir := t.TempDir()
+		m := mock{build: "another"}
+		over := make(chan struct{})
 		m.during = func(call string) string {
 			if call == hangs {
 				<-over
@@ -130,7 +133,7 @@ func TestCallsToHungSupervisorTimeOut(t *testing.T) {
 		for range 2 {
 			s.limit = 50 * time.Millisecond
 			_, err := s.Apply(t.Context(), config(""), nil, func() {})
-			if hangs == "apply" && (err == nil || err.Error() != "the supervisor did not respond within 50ms") || hangs == "upgrade" && err != nil {
+			if (hangs == "apply" && (err == nil || err.Error() != "the supervisor did not respond within 50ms")) || (hangs == "upgrade" && err != nil) {
 				t.Errorf("Apply while the supervisor hangs in %s = %v, want a timeout after 50ms if apply hangs, and nil if upgrade hangs", hangs, err)
 			}
 		}
@@ -140,8 +143,11 @@ func TestCallsToHungSupervisorTimeOut(t *testing.T) {
 // After a reconnect the balancer sends its services again. A concurrent reload is newer, so it must not be overwritten.
 func TestReconnectDoesNotOverwriteNewerConfiguration(t *testing.T) {
 	dir := t.TempDir()
-	reloads, again, watched := make(chan struct{}), make(chan struct{}), make(chan struct{})
-	applies, watches := 0, 0
+	reloads := make(chan struct{})
+	again := make(chan struct{})
+	watched := make(chan struct{})
+	applies := 0
+	watches := 0
 	m := mock{build: supervisor.Build(supervisor.ThisBinary)}
 	m.during = func(call string) (problem string) {
 		m.mu.Lock()

@@ -81,7 +81,8 @@ func (s *Services) Logs(ctx context.Context, id core.ServiceID, lines int, follo
 // missing returns the error for a service that the supervisor cannot be queried about.
 func (s *Services) missing(id core.ServiceID) error {
 	s.mu.Lock()
-	blocked, problem := s.blocked[id], s.states[id].Problem
+	blocked := s.blocked[id]
+	problem := s.states[id].Problem
 	s.mu.Unlock()
 	if blocked {
 		return errors.New(problem)
@@ -103,7 +104,8 @@ func (s *Services) statuses(all []protocol.Status) (list []core.ServiceStatus) {
 		return &t
 	}
 	for i := range all {
-		wokenBy, s := s.wokenBy(&all[i]), &all[i]
+		wokenBy := s.wokenBy(&all[i])
+		s := &all[i]
 		list = append(list, core.ServiceStatus{ID: s.ID, State: string(s.State), Since: s.Since, Starts: s.Starts, Wakes: s.Wakes, Started: at(s.Started),
 			Woken: at(s.Woken), WakeSeconds: s.Took.Seconds(), Problem: cmp.Or(s.Problem, s.RepeatedCrashes()), Refusing: s.Refusing, Relayed: s.Relayed, Address: s.Address,
 			Port: cmp.Or(s.ContainerPort, s.Port), WokenBy: wokenBy, KeptUpBy: s.KeptUpBy, Connections: s.Connections, Instances: s.Instances, Processes: s.Processes, CPUSeconds: s.CPU.Seconds(), Memory: s.Memory,

@@ -54,7 +54,7 @@ func Publishing(store string, last, l Lease, before, m *core.Manifest, tables ma
 	if err != nil {
 		return p, fmt.Errorf("%s: %w", store, err)
 	}
-	if l != last || l.Holder == (core.Incarnation{}) && l.Term > 0 { // the latter is a released lease
+	if l != last || (l.Holder == (core.Incarnation{}) && l.Term > 0) { // the latter is a released lease
 		return p, &Error{Fenced, store, fmt.Errorf("publish table version %s with the lease of %s in term %d: the latest lease belongs to %s in term %d",
 			m.Epoch, l.Holder, l.Term, last.Holder, last.Term)}
 	}
@@ -82,6 +82,7 @@ func Publishing(store string, last, l Lease, before, m *core.Manifest, tables ma
 		want[d] = true
 	}
 	maps.DeleteFunc(had, func(d core.Digest, _ bool) bool { return want[d] })
-	p.Gone, p.Manifest = slices.Collect(maps.Keys(had)), encoded
+	p.Gone = slices.Collect(maps.Keys(had))
+	p.Manifest = encoded
 	return p, nil
 }

@@ -52,7 +52,8 @@ func DecodeManifest(store string, encoded []byte) (*core.Manifest, error) {
 	var v manifestValue
 	kind, err := decodeStrict(string(encoded), &v)
 	if err == nil {
-		kind, err = Corrupt, v.check()
+		kind = Corrupt
+		err = v.check()
 	}
 	if err != nil {
 		return nil, &Error{kind, store, fmt.Errorf("read the manifest: %w", err)}

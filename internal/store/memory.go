@@ -104,7 +104,8 @@ func (m *memory) Published(ctx context.Context, have func(core.Digest) bool) (no
 		if m.manifest == nil {
 			return nil
 		}
-		now, tables = clone(m.manifest), map[core.Digest][]byte{}
+		now = clone(m.manifest)
+		tables = map[core.Digest][]byte{}
 		for d, encoded := range m.tables {
 			if !have(d) {
 				tables[d] = bytes.Clone(encoded)
@@ -143,7 +144,8 @@ func (m *memory) AcquireLease(ctx context.Context, b LeaseRequest) (l Lease, err
 	err = m.do(ctx, func() error {
 		now := time.Now()
 		if l, err = b.Grant(memoryName, m.lease, !now.Before(m.until)); err == nil {
-			m.lease, m.until = l, now.Add(b.TTL)
+			m.lease = l
+			m.until = now.Add(b.TTL)
 		}
 		return err
 	})

@@ -216,7 +216,8 @@ func Decode(name string, rev uint64, records []Record) (*core.Edits, error) {
 	for _, r := range records {
 		kind, err := r.decodeInto(e)
 		if err == nil && seen[r.Key] {
-			kind, err = Corrupt, errors.New("duplicate record")
+			kind = Corrupt
+			err = errors.New("duplicate record")
 		}
 		if err != nil {
 			return nil, &Error{kind, name, fmt.Errorf("read %s: %w", r.Key, err)}

@@ -247,14 +247,16 @@ func TestImageHasOnlyTheProgramAndWritableDirectories(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	parents, last := map[string]bool{".": true}, ""
+	parents := map[string]bool{".": true}
+	last := ""
 	var got []string
 	for _, e := range entries(t, unzip(t, packed)) {
 		name := path.Clean(e.Name)
 		if !parents[path.Dir(name)] || e.Name <= last || !e.ModTime.Equal(at) || e.Uname != "" || e.Gid != e.Uid {
 			t.Errorf("entry %+v follows %s; want sorted names, parents first, the release's time, no user name and equal IDs", e.Header, last)
 		}
-		parents[name], last = true, e.Name
+		parents[name] = true
+		last = e.Name
 		got = append(got, fmt.Sprintf("%s %s %d %s", e.FileInfo().Mode(), name, e.Uid, e.Linkname))
 		if name == "usr/bin/roost" && string(e.text) != "program" {
 			t.Errorf("usr/bin/roost contains %q, want \"program\"", e.text)

@@ -50,7 +50,8 @@ func layer(program []byte, at time.Time, fast bool) (packed []byte, diffID strin
 		h := &tar.Header{Name: f.name, Mode: f.mode, Uid: f.owner, Gid: f.owner, ModTime: at, Typeflag: tar.TypeReg, Size: int64(len(f.text))}
 		switch {
 		case f.link != "":
-			h.Typeflag, h.Linkname = tar.TypeSymlink, f.link
+			h.Typeflag = tar.TypeSymlink
+			h.Linkname = f.link
 		case f.name[len(f.name)-1] == '/':
 			h.Typeflag = tar.TypeDir
 		}

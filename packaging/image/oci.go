@@ -41,7 +41,7 @@ var (
 // tag returns the image's name and tag, using only characters that registries allow.
 func (i image) tag(r release) string {
 	return i.name + ":" + strings.Map(func(c rune) rune {
-		if c == '.' || c == '_' || c == '-' || '0' <= c && c <= '9' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' {
+		if c == '.' || c == '_' || c == '-' || ('0' <= c && c <= '9') || ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') {
 			return c
 		}
 		return '-'
@@ -136,13 +136,15 @@ func pack(programs []program, r release) ([]byte, error) {
 	keepJSON := func(mediaType string, v any) descriptor {
 		return keep(mediaType, encode(v))
 	}
-	layers, diffIDs := make([]descriptor, len(programs)), make([]string, len(programs))
+	layers := make([]descriptor, len(programs))
+	diffIDs := make([]string, len(programs))
 	for i, p := range programs {
 		packed, diffID, err := layer(p.text, r.time, r.trial)
 		if err != nil {
 			return nil, err
 		}
-		layers[i], diffIDs[i] = keep(typeLayer, packed), diffID
+		layers[i] = keep(typeLayer, packed)
+		diffIDs[i] = diffID
 	}
 	top := index{SchemaVersion: 2, MediaType: typeIndex}
 	var list []archived
@@ -216,7 +218,8 @@ func archive(blobs, top map[string][]byte, at time.Time) ([]byte, error) {
 	for _, name := range slices.Sorted(maps.Keys(entries)) {
 		h := &tar.Header{Name: name, Mode: 0o644, ModTime: at, Size: int64(len(entries[name])), Typeflag: tar.TypeReg}
 		if strings.HasSuffix(name, "/") {
-			h.Mode, h.Typeflag = 0o755, tar.TypeDir
+			h.Mode = 0o755
+			h.Typeflag = tar.TypeDir
 		}
 		if err := w.WriteHeader(h); err != nil {
 			return nil, fmt.Errorf("write %s: %w", name, err)

@@ -88,7 +88,8 @@ func renameImports(path, from, to string) ([]byte, error) {
 		name, _ := strconv.Unquote(imp.Path.Value) // cannot fail after parsing
 		if rest, ok := strings.CutPrefix(name, from); ok && (rest == "" || rest[0] == '/') {
 			imp.EndPos = imp.End() // keep a trailing comment in place
-			imp.Path.Value, found = strconv.Quote(to+rest), true
+			imp.Path.Value = strconv.Quote(to + rest)
+			found = true
 		}
 	}
 	if !found {

@@ -134,7 +134,7 @@ func (x cell) except(b bounds) bounds {
 	sticky := x.keeps == "sessions" || x.keeps == "conversations"
 	removesFirst := x.rollout == "remove-first" || x.rollout == "in-place"
 	switch {
-	case sticky && (x.rollout == "quarters" || removesFirst && x.nodes == 4):
+	case sticky && (x.rollout == "quarters" || (removesFirst && x.nodes == 4)):
 		// A quarter of the nodes leave first, so the others hold 4/3 of the mean, and pass that on to their
 		// replacements. Only extra moves would even that out, because this test starts no new sessions.
 		b.fullest = 1.03 * 4 / 3

@@ -45,7 +45,8 @@ func openSides(name string) (tree, base *side, err error) {
 	case "jitter":
 		base.jitter = 1
 	default:
-		if base.binary, err = buildBase(name); err != nil {
+		base.binary, err = buildBase(name)
+		if err != nil {
 			return nil, nil, fmt.Errorf("build the base %s: %w", name, err)
 		}
 	}

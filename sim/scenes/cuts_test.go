@@ -11,7 +11,8 @@ import (
 var cutScenes = flag.Uint64("cuts", 300, "the number of scenes with faults of the network to search for logouts")
 
 func TestShortSilenceOrIsolationLogsNobodyOut(t *testing.T) {
-	count, played := *cutScenes, 0
+	count := *cutScenes
+	played := 0
 	if testing.Short() {
 		count /= 10
 	}

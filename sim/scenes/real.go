@@ -23,7 +23,8 @@ func compareWithReal(scenes []scene.Scene, out io.Writer) error {
 		return err
 	}
 	programs := play.Programs{Roost: "bin/roost", HAProxy: "haproxy", Self: self}
-	actual, simulated := make([]comparison, len(scenes)), make([]comparison, len(scenes))
+	actual := make([]comparison, len(scenes))
+	simulated := make([]comparison, len(scenes))
 	for seed := uint64(1); seed <= seedsPerRound; seed++ {
 		var runs sync.WaitGroup
 		var mu sync.Mutex

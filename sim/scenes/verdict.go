@@ -79,11 +79,13 @@ type comparison struct {
 // decide sets the verdict from the runs.
 func (c *comparison) decide() {
 	c.verdict = worse
-	if c.because = outweighing(c.tree, c.base); c.because != nil {
+	c.because = outweighing(c.tree, c.base)
+	if c.because != nil {
 		return
 	}
 	c.verdict = better
-	if c.because = outweighing(c.base, c.tree); c.because == nil {
+	c.because = outweighing(c.base, c.tree)
+	if c.because == nil {
 		c.verdict = same
 	}
 }
@@ -91,7 +93,8 @@ func (c *comparison) decide() {
 // outweighing returns the measures in which a is clearly worse than b, or nil if that is a trade. A call that
 // is saved adds to the other measures, so saving any number above the amount is a trade.
 func outweighing(a, b []play.Figures) []string {
-	names, lost := clearlyAbove(a, b), measures()[0]
+	names := clearlyAbove(a, b)
+	lost := measures()[0]
 	savesCalls := lost.alwaysAbove(b, a) && lost.mean(b)-lost.mean(a) > lost.amount
 	if !slices.Contains(names, lost.name) && (savesCalls || clearlyAbove(b, a) != nil) {
 		return nil

@@ -22,7 +22,9 @@ func (v *View) ChangeTo(next *View) (c ViewChange, ok bool) {
 		!slices.EqualFunc(v.Items, next.Items, func(a, b Item) bool { return a.Kind == b.Kind && a.Name == b.Name }) {
 		return c, false
 	}
-	c.Set, c.Nodes, c.Items = map[string]any{}, map[int]ViewNode{}, map[int]Item{}
+	c.Set = map[string]any{}
+	c.Nodes = map[int]ViewNode{}
+	c.Items = map[int]Item{}
 	before := v.settableFields()
 	for name, field := range next.settableFields() {
 		if value := field.Interface(); !reflect.DeepEqual(value, before[name].Interface()) {
@@ -144,32 +146,42 @@ func trimZeros(row ...float64) []float64 {
 // Clone returns a deep copy of v.
 func (v *View) Clone() *View {
 	c := *v
-	c.Pools, c.Nodes, c.Keys = slices.Clone(v.Pools), slices.Clone(v.Nodes), slices.Clone(v.Keys)
-	c.Moves, c.Events, c.Balancers = slices.Clone(v.Moves), slices.Clone(v.Events), slices.Clone(v.Balancers)
-	c.History.CameHome, c.History.Rate = slices.Clone(v.History.CameHome), slices.Clone(v.History.Rate)
+	c.Pools = slices.Clone(v.Pools)
+	c.Nodes = slices.Clone(v.Nodes)
+	c.Keys = slices.Clone(v.Keys)
+	c.Moves = slices.Clone(v.Moves)
+	c.Events = slices.Clone(v.Events)
+	c.Balancers = slices.Clone(v.Balancers)
+	c.History.CameHome = slices.Clone(v.History.CameHome)
+	c.History.Rate = slices.Clone(v.History.Rate)
 	if v.Totals.FirstHome != nil {
 		c.Totals.FirstHome = new(*v.Totals.FirstHome)
 	}
 	if v.Totals.CameHome != nil {
 		c.Totals.CameHome = new(*v.Totals.CameHome)
 	}
-	c.Items, c.Problems, c.Limited = slices.Clone(v.Items), slices.Clone(v.Problems), slices.Clone(v.Limited)
+	c.Items = slices.Clone(v.Items)
+	c.Problems = slices.Clone(v.Problems)
+	c.Limited = slices.Clone(v.Limited)
 	for i, p := range v.Problems {
 		c.Problems[i].Details = slices.Clone(p.Details)
 	}
 	if s := v.Service; s != nil {
 		c.Service = new(*s)
-		c.Service.Facts, c.Service.Output = slices.Clone(s.Facts), slices.Clone(s.Output)
+		c.Service.Facts = slices.Clone(s.Facts)
+		c.Service.Output = slices.Clone(s.Output)
 	}
 	if g := v.Groups; g != nil {
 		c.Groups = new(*g)
-		c.Groups.Largest, c.Groups.Progress = slices.Clone(g.Largest), slices.Clone(g.Progress)
+		c.Groups.Largest = slices.Clone(g.Largest)
+		c.Groups.Progress = slices.Clone(g.Progress)
 	}
 	for i, k := range v.Keys {
 		c.Keys[i].Homes = slices.Clone(k.Homes)
 	}
 	for i, m := range v.Moves {
-		c.Moves[i].From, c.Moves[i].To = slices.Clone(m.From), slices.Clone(m.To)
+		c.Moves[i].From = slices.Clone(m.From)
+		c.Moves[i].To = slices.Clone(m.To)
 	}
 	return &c
 }

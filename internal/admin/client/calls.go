@@ -66,7 +66,8 @@ func completeNodes(nodes []core.NodeStatus) {
 // completeNode fills in Health and AdminState for older balancers, which send only Verdict and
 // Duty.
 func completeNode(n *core.NodeStatus) {
-	n.Health, n.AdminState = cmp.Or(n.Health, core.HealthOf(n.Verdict)), cmp.Or(n.AdminState, n.Duty)
+	n.Health = cmp.Or(n.Health, core.HealthOf(n.Verdict))
+	n.AdminState = cmp.Or(n.AdminState, n.Duty)
 }
 
 // AddNode adds a node to a pool.
@@ -290,7 +291,8 @@ func (c *Client) Explain(ctx context.Context, q api.Request) (*api.Explanation, 
 	err := c.call(ctx, callTimeout, http.MethodPost, "/explain", q, &e)
 	for i := range e.Candidates { // for older balancers, as in completeNode
 		n := &e.Candidates[i]
-		n.Health, n.AdminState = cmp.Or(n.Health, core.HealthOf(n.Verdict)), cmp.Or(n.AdminState, n.Duty)
+		n.Health = cmp.Or(n.Health, core.HealthOf(n.Verdict))
+		n.AdminState = cmp.Or(n.AdminState, n.Duty)
 	}
 	return &e, err
 }

@@ -62,7 +62,8 @@ func write(t *testing.T, name, text string) string {
 }
 
 func TestEveryCallSendsTheExpectedRequest(t *testing.T) {
-	two, weight := uint8(2), 0.5
+	two := uint8(2)
+	weight := 0.5
 	changed := &api.Changed{Revision: 7, Pool: "fn", Epoch: "1.1.7-abcdef01"}
 	for _, c := range []struct {
 		name   string
@@ -214,7 +215,8 @@ func TestFirstReachableSocketIsUsed(t *testing.T) {
 			json.NewEncoder(w).Encode(core.Status{Version: name})
 		})
 	}
-	first, second := socket(t, answer("first")), socket(t, answer("second"))
+	first := socket(t, answer("first"))
+	second := socket(t, answer("second"))
 	absent := filepath.Join(t.TempDir(), "absent")
 	dead := staleSocket(t)
 	for want, sockets := range map[string][]string{"first": {absent, dead, first, second}, "second": {second, first}} {
@@ -384,7 +386,7 @@ func TestEventStreamEndConditions(t *testing.T) {
 	} {
 		h, requests := events(c.stream)
 		err := newClient(t, client.Options{Sockets: []string{socket(t, h)}}).Events(t.Context(), 0, c.follow, func(api.Event) error { return c.f })
-		if (err == nil) != (c.want == "") || err != nil && !strings.Contains(err.Error(), c.want) {
+		if (err == nil) != (c.want == "") || (err != nil && !strings.Contains(err.Error(), c.want)) {
 			t.Errorf("%s: Events = %v, want the error %q", name, err, c.want)
 		}
 		if want := map[bool]string{true: "/api/v1/events ", false: "/api/v1/events?follow=false "}[c.follow]; len(*requests) != 1 || (*requests)[0] != want {

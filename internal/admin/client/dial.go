@@ -25,7 +25,8 @@ func New(o Options) (*Client, error) {
 	tr := &http.Transport{DisableKeepAlives: true}
 	c.http = &http.Client{Transport: tr, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 	if o.Address == "" {
-		c.addresses, c.base = o.Sockets, "http://localhost" // every admin listener accepts this Host
+		c.addresses = o.Sockets
+		c.base = "http://localhost" // every admin listener accepts this Host
 		tr.DialContext = c.dialSockets
 		return c, nil
 	}
@@ -33,7 +34,8 @@ func New(o Options) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	c.base, c.addresses = u.Scheme+"://"+u.Host, []string{u.Host}
+	c.base = u.Scheme + "://" + u.Host
+	c.addresses = []string{u.Host}
 	tr.DialContext = c.dialAddress
 	if o.Token != "" {
 		c.token, err = token(o.Token)
@@ -60,8 +62,8 @@ func address(text string) (*url.URL, error) {
 		full = "http://" + text
 	}
 	u, err := url.Parse(full)
-	if err != nil || u.Hostname() == "" || u.Port() == "" || u.User != nil || u.RawQuery != "" || u.Path != "" && u.Path != "/" ||
-		u.Scheme != "http" && u.Scheme != "https" {
+	if err != nil || u.Hostname() == "" || u.Port() == "" || u.User != nil || u.RawQuery != "" || (u.Path != "" && u.Path != "/") ||
+		(u.Scheme != "http" && u.Scheme != "https") {
 		if at := strings.LastIndexByte(text, '@'); at >= 0 {
 			text = "***" + text[at:]
 		}
@@ -72,7 +74,7 @@ func address(text string) (*url.URL, error) {
 
 func loopback(host string) bool {
 	ip, err := netip.ParseAddr(host)
-	return err == nil && ip.IsLoopback() || strings.EqualFold(host, "localhost")
+	return (err == nil && ip.IsLoopback()) || strings.EqualFold(host, "localhost")
 }
 
 // maxToken is the maximum length of a token. Generated tokens have 43 characters.

@@ -145,7 +145,8 @@ func (r *reader) next() ([]byte, error) {
 		if has {
 			data = append(data, '\n')
 		}
-		data, has = append(data, strings.TrimPrefix(value, " ")...), true
+		data = append(data, strings.TrimPrefix(value, " ")...)
+		has = true
 		if len(data) > r.limit {
 			return nil, errTooLong
 		}

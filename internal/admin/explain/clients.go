@@ -11,7 +11,8 @@ const maxClientNotes = 3
 // noteClients records the network by which rt matches, and the earlier routes that would take the request
 // from another client. rt may be nil.
 func (s *report) noteClients(rt *core.Route, r core.Request) {
-	client, left := r.Client, maxClientNotes
+	client := r.Client
+	left := maxClientNotes
 	for _, earlier := range s.lv.Routes {
 		if earlier == rt || left == 0 {
 			break
@@ -19,7 +20,8 @@ func (s *report) noteClients(rt *core.Route, r core.Request) {
 		if route.MatchesClient(&earlier.Match, client) {
 			continue
 		}
-		other, alone := r, core.ListenerView{Routes: []*core.Route{earlier}}
+		other := r
+		alone := core.ListenerView{Routes: []*core.Route{earlier}}
 		other.Client = earlier.Match.Clients[0].Addr()
 		if found, _ := route.MatchHead(&alone, &other, s.found.MustRedirect); found != nil {
 			s.note("route %s is skipped, because its match.client does not have %s; try another address with --client", earlier.Name, client)

@@ -62,7 +62,8 @@ func busy(t *testing.T) *core.Snapshot {
 		case "a":
 			n.Live.InFlight.Store(30)
 		case "b":
-			n.Health, n.EffectiveWeight = core.Unhealthy, 0
+			n.Health = core.Unhealthy
+			n.EffectiveWeight = 0
 			p.Liveness = &core.Liveness{Rev: 1, Dead: []uint64{1 << i}}
 		}
 	}
@@ -226,7 +227,8 @@ func TestKeyThatIsTriedElsewhereHasANote(t *testing.T) {
 }
 
 func TestLongKeyIsTruncatedAsInRoutes(t *testing.T) {
-	snap, key := snapshot(t), strings.Repeat("k", core.MaxKey)
+	snap := snapshot(t)
+	key := strings.Repeat("k", core.MaxKey)
 	want, err := explain.Key(snap, "fn", key)
 	if err != nil {
 		t.Fatal(err)

@@ -37,7 +37,8 @@ func replacePart(keys []core.KeyProgram, part *core.KeyOp, value string) (found 
 		for j, op := range keys[i].Ops {
 			// For a header field, Index is a slot assigned by the listener, so it is not compared.
 			if op.From == part.From && op.Name == part.Name && op.End == part.End && (op.Field != "" || op.Index == part.Index) {
-				keys[i].Ops[j], found = core.KeyOp{From: core.FromLiteral, Name: value}, true
+				keys[i].Ops[j] = core.KeyOp{From: core.FromLiteral, Name: value}
+				found = true
 				if decoded, err := url.PathUnescape(value); err == nil && keys[i].Decode && op.From != core.FromQuery {
 					keys[i].Ops[j].Name = decoded // ExtractValue does not decode literals
 				}
@@ -50,7 +51,9 @@ func replacePart(keys []core.KeyProgram, part *core.KeyOp, value string) (found 
 // describeKey records the key and how it was derived. rt is the result of withGiven. It returns the
 // subject of the route's limits by key.
 func (s *report) describeKey(rt *core.Route) (subject string) {
-	a, r, now := s.a, &s.x.Request, s.x.Record.Offset.Unix(s.now)
+	a := s.a
+	r := &s.x.Request
+	now := s.x.Record.Offset.Unix(s.now)
 	if route.KeyNeedsAuth(rt) {
 		s.note("the key comes from authentication, so it and its node are an example; pass the real one with --given user=NAME or --given header:NAME=value")
 	}
@@ -74,8 +77,10 @@ func (s *report) describeKey(rt *core.Route) (subject string) {
 	switch {
 	case index >= 0:
 		p := &rt.Keys[index]
-		a.KeyProgram, a.Unverified = p.Text, p.Unverified()
-		a.KeyDecoded, a.KeyLowered = p.Decode, p.Lower
+		a.KeyProgram = p.Text
+		a.Unverified = p.Unverified()
+		a.KeyDecoded = p.Decode
+		a.KeyLowered = p.Lower
 		if p.Lookup != nil {
 			s.note("%s", lookupNote(p.Lookup, string(value)))
 		}

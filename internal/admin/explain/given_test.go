@@ -40,7 +40,7 @@ pools:
 	} {
 		snap.Listeners[0].Routes[0].Keys[0].Lookup = c.lookup
 		a, err := explain.Explain(snap, api.Request{URL: "/", Given: strings.Fields(c.given)}, nil)
-		if err != nil || a.Key != c.key || !strings.Contains(strings.Join(a.Notes, "\n"), c.note) || a.HasKey && a.Candidates[0].Address != "10.0.0.1:8083" {
+		if err != nil || a.Key != c.key || !strings.Contains(strings.Join(a.Notes, "\n"), c.note) || (a.HasKey && a.Candidates[0].Address != "10.0.0.1:8083") {
 			t.Errorf("Explain with given %q = %+v, %v; want key %q, a note with %q, and port 8083 if there is a key", c.given, a, err, c.key, c.note)
 		}
 	}

@@ -40,7 +40,8 @@ func Key(snap *core.Snapshot, pool core.PoolID, key string) (api.Key, error) {
 	if kept != core.NoNode && !a.Spread.Hot {
 		refs = slices.Insert(slices.DeleteFunc(refs, func(r core.NodeRef) bool { return r == kept }), 0, kept)
 	}
-	a.Homes, a.Next = nodeIDs(t, refs), []core.NodeID{}
+	a.Homes = nodeIDs(t, refs)
+	a.Next = []core.NodeID{}
 	w := t.Walk(hash)
 	for len(a.Homes)+len(a.Next) < maxCandidates {
 		ref, _ := w.Next()

@@ -20,9 +20,11 @@ func remembered(p *core.PoolView, key *core.Key, now mono.Time) (*api.Remembered
 	if p.Settings.Remember <= 0 || p.Table.Exception(k) != nil {
 		return nil, core.NoNode
 	}
-	c, byTable := choices.Choice{Node: core.NoNode, Free: true}, false
+	c := choices.Choice{Node: core.NoNode, Free: true}
+	byTable := false
 	if m, ok := choices.Of(p); ok {
-		c, byTable = m.Get(k, now), m.ByTable()
+		c = m.Get(k, now)
+		byTable = m.ByTable()
 	}
 	switch {
 	case c.Free:

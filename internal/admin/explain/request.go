@@ -29,7 +29,7 @@ func findListener(snap *core.Snapshot, name string, u *url.URL) (id core.Listene
 		}
 		names = append(names, lv.Name)
 		rank := slices.Index([]bool{lv.Address == net.JoinHostPort(u.Hostname(), port), strings.HasSuffix(lv.Address, ":"+port), lv.Settings.RedirectPort == 0, true}, true)
-		if lv.Name == name || name == "" && (best < 0 || rank < best) {
+		if lv.Name == name || (name == "" && (best < 0 || rank < best)) {
 			id = core.ListenerID(i)
 			best = rank
 		}
@@ -46,7 +46,8 @@ func parseRequest(snap *core.Snapshot, q api.Request) (p proxy.Peer, head string
 	if err != nil {
 		return p, "", err
 	}
-	if p.Listener, err = findListener(snap, q.Listener, u); err != nil {
+	p.Listener, err = findListener(snap, q.Listener, u)
+	if err != nil {
 		return p, "", err
 	}
 	client, err := netip.ParseAddr(cmp.Or(q.Client, DefaultClient))

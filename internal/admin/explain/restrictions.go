@@ -30,11 +30,15 @@ func (s *report) noteCovering(rt *core.Route) {
 // matchUnrestricted returns the route that r would have if no route had a restriction, or nil.
 func (s *report) matchUnrestricted(r *core.Request) *core.Route {
 	lv := *s.lv
-	lv.Routes, lv.Settings.Restricted = slices.Clone(lv.Routes), false
+	lv.Routes = slices.Clone(lv.Routes)
+	lv.Settings.Restricted = false
 	for i, rt := range lv.Routes {
 		if route.Restricts(rt) {
 			open := *rt
-			open.Allow, open.Rates, open.Auth, open.Reply = nil, nil, nil, nil
+			open.Allow = nil
+			open.Rates = nil
+			open.Auth = nil
+			open.Reply = nil
 			lv.Routes[i] = &open
 		}
 	}
@@ -45,7 +49,8 @@ func (s *report) matchUnrestricted(r *core.Request) *core.Route {
 // subject of limits by key; if it is empty, they are left out.
 func (s *report) describeRates(rt *core.Route, byKey string) {
 	for _, r := range rt.Rates {
-		text, subject := rate.Text(r), s.rateClient()
+		text := rate.Text(r)
+		subject := s.rateClient()
 		if rt != s.x.Record.Route {
 			text += " of route " + rt.Name
 		}

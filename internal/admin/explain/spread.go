@@ -8,7 +8,8 @@ import (
 
 // Spread returns how many homes a key uses now, and why. For a hot key it also returns those homes.
 func Spread(p *core.PoolView, k core.KeyHash) (api.Spread, []core.NodeRef) {
-	s, ex := pick.SpreadOf(p, k), p.Table.Exception(k)
+	s := pick.SpreadOf(p, k)
+	ex := p.Table.Exception(k)
 	switch {
 	case p.HasOwners():
 		return api.Spread{Homes: 1, Reason: "owner", Text: "keys of this pool have one owner"}, nil

@@ -35,7 +35,8 @@ func (s *report) note(format string, args ...any) {
 
 // describeRoute records the steps of a request that has a route. given is the result of withGiven.
 func (s *report) describeRoute(rt, given *core.Route) {
-	a, x := s.a, s.x
+	a := s.a
+	x := s.x
 	a.Route = rt.Name
 	if s.found.MustRedirect {
 		a.BeforeRedirect = true
@@ -100,9 +101,12 @@ func (s *report) describeReply(rt *core.Route, reply proxy.LocalReply) {
 		a.Why = "max_forwards"
 		s.note("Max-Forwards is 0, so the balancer responds with %d", a.Status)
 	case rt.Reply.Location == nil:
-		a.Why, a.ContentType, a.BodyBytes = whyRespond, rt.Reply.Type, len(rt.Reply.Body)
+		a.Why = whyRespond
+		a.ContentType = rt.Reply.Type
+		a.BodyBytes = len(rt.Reply.Body)
 	default:
-		a.Why, a.Location = whyRedirect, s.target(rt.Reply.Location)
+		a.Why = whyRedirect
+		a.Location = s.target(rt.Reply.Location)
 	}
 }
 

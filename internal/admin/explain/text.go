@@ -50,7 +50,8 @@ func Text(w io.Writer, a *api.Explanation) {
 		fmt.Fprintf(w, "\ncandidates, best first (%s)\n", load)
 		for i := range a.Candidates {
 			c := &a.Candidates[i]
-			mark, kind := " ", "successor"
+			mark := " "
+			kind := "successor"
 			if c.Chosen {
 				mark = "→"
 			}

@@ -97,7 +97,8 @@ func (o *output) Write(b []byte) (int, error) {
 		o.dropped++
 		return len(b), nil
 	}
-	line, done := bytes.Clone(b), make(chan struct{})
+	line := bytes.Clone(b)
+	done := make(chan struct{})
 	// A write system call cannot be canceled. If it never returns, the goroutine remains until
 	// exit.
 	go func() {
@@ -125,7 +126,8 @@ func (o *output) takeDropped() (n int) {
 	default:
 	}
 	if o.late == nil {
-		n, o.dropped = o.dropped, 0
+		n = o.dropped
+		o.dropped = 0
 	}
 	return n
 }

@@ -19,7 +19,8 @@ const (
 )
 
 func (f *finder) automaticCertificates() {
-	s, self := f.status.ACME, core.Subject{Kind: KindBalancer}
+	s := f.status.ACME
+	self := core.Subject{Kind: KindBalancer}
 	if s == nil {
 		return
 	}

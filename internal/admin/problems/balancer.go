@@ -15,7 +15,8 @@ import (
 const slowWriter = 5 * time.Second
 
 func (f *finder) balancer() {
-	s, self := f.status, core.Subject{Kind: KindBalancer}
+	s := f.status
+	self := core.Subject{Kind: KindBalancer}
 	switch {
 	case s.Draining:
 		f.warnf("shutting_down", self, "This balancer is shutting down").fix("Send clients to another balancer.")
@@ -66,7 +67,8 @@ func (f *finder) balancer() {
 }
 
 func (f *finder) cluster() {
-	s, self := &f.status.Members, core.Subject{Kind: KindBalancer}
+	s := &f.status.Members
+	self := core.Subject{Kind: KindBalancer}
 	for _, from := range s.Seeds {
 		const fix = "Check this entry of gossip.join. The balancer keeps trying."
 		switch {

@@ -32,7 +32,8 @@ func (f *finder) listeners() {
 			continue
 		}
 		seen[l.Name] = true
-		subject, recent := core.Subject{Kind: api.KindListener, Name: l.Name}, f.traffic.Listeners[l.Name]
+		subject := core.Subject{Kind: api.KindListener, Name: l.Name}
+		recent := f.traffic.Listeners[l.Name]
 		if l.LastRefused != nil && f.now.Sub(*l.LastRefused) < refusalMemory {
 			f.warnf("connection_limit", subject, "Listener %s has refused %s; it has %s open, and its limit is %s", l.Name,
 				human.Count(l.Refused, "connection"), human.Thousands(l.Connections), human.Thousands(l.ConnectionLimit)).
@@ -94,7 +95,8 @@ func (f *finder) certificates() {
 			}
 			seen[c.File] = true
 			const fix = "Renew the file. Roost reloads it by itself."
-			subject, name := core.Subject{Kind: api.KindCertificate, Name: c.File}, f.status.Listeners[i].Name
+			subject := core.Subject{Kind: api.KindCertificate, Name: c.File}
+			name := f.status.Listeners[i].Name
 			switch left := c.NotAfter.Sub(f.now); {
 			case left < 0:
 				f.errorf("certificate_expired", subject, "The certificate %s of listener %s has expired", c.File, name).since(c.NotAfter).fix(fix)
@@ -104,16 +106,21 @@ func (f *finder) certificates() {
 		}
 	}
 	for _, file := range f.status.StaleFiles {
-		what, effect := "the certificate", "the old one is still served"
+		what := "the certificate"
+		effect := "the old one is still served"
 		switch file.Setting {
 		case "client_ca":
-			what, effect = "the client CAs", "the old ones are still used"
+			what = "the client CAs"
+			effect = "the old ones are still used"
 		case "client_crl":
-			what, effect = "the revocation lists", "the old ones are still used"
+			what = "the revocation lists"
+			effect = "the old ones are still used"
 		case "ticket_keys":
-			what, effect = "the ticket keys", "the old ones are still used"
+			what = "the ticket keys"
+			effect = "the old ones are still used"
 		case "ocsp":
-			what, effect = "the OCSP response", "none is stapled"
+			what = "the OCSP response"
+			effect = "none is stapled"
 		}
 		f.warnf("tls_file_unusable", core.Subject{Kind: api.KindListener, Name: file.Listener}, "Listener %s cannot load %s in %s, so %s: %s",
 			file.Listener, what, file.File, effect, file.Reason).since(file.Since).fix("Correct the file. Roost reloads it by itself.")

@@ -205,7 +205,8 @@ func (f *finder) outage(p *core.PoolStatus) bool {
 			return false
 		}
 	}
-	subject, flag := poolSubject(p.ID, ""), PoolFlag(f.status, p.ID)
+	subject := poolSubject(p.ID, "")
+	flag := PoolFlag(f.status, p.ID)
 	checkProblem, checkFix := p.CheckFailure.Explain()
 	if p.CheckFailure == core.CheckUnreachable && !isCutOff(p) {
 		checkFix = "Check the node's machine and address, and this balancer's network."
@@ -274,7 +275,8 @@ func (f *finder) memory(p *core.PoolStatus) {
 	if p.MemoryFull == nil {
 		return
 	}
-	effect, fix := "new keys go by the table, and may move when a node is added", "Give the balancer more memory, shorten the pool's remember, or split the pool."
+	effect := "new keys go by the table, and may move when a node is added"
+	fix := "Give the balancer more memory, shorten the pool's remember, or split the pool."
 	if p.Keeps == core.KeepsSessions.String() {
 		effect = "new sessions evict the idlest, which may then miss their nodes"
 		fix = "Give the balancer more memory, or use Roost's own cookie (on_missing_key: set_cookie), which needs none."
@@ -283,7 +285,8 @@ func (f *finder) memory(p *core.PoolStatus) {
 }
 
 func (f *finder) poolTraffic(p *core.PoolStatus) {
-	t, subject := f.traffic.Pools[p.ID], poolSubject(p.ID, "")
+	t := f.traffic.Pools[p.ID]
+	subject := poolSubject(p.ID, "")
 	f.failingKeys(p.ID, t.Keys)
 	f.newKeys(p, &t)
 	f.busyKeys(p.ID, &t)
@@ -331,14 +334,16 @@ func (f *finder) nodes(p *core.PoolStatus, withUnhealthy bool) {
 	f.awaitedNodes(p, loads)
 	for i := range p.Nodes {
 		n := &p.Nodes[i]
-		state, load := State(n), loads[n.ID]
+		state := State(n)
+		load := loads[n.ID]
 		well := (state == api.StateHealthy || state == api.StateChecking) && !load.Full && load.Unhealthy == ""
 		groupsWait := load.Unhealthy == core.UnhealthyInGrace && load.Groups > 0
 		mayStop := state == api.StateDown || (state == api.StateDraining && (n.Held == nil || !groupsWait))
 		if well || mayStop {
 			continue
 		}
-		subject, node := poolSubject(p.ID, n.ID), "Node "+string(n.ID)+" in pool "+string(p.ID)
+		subject := poolSubject(p.ID, n.ID)
+		node := "Node " + string(n.ID) + " in pool " + string(p.ID)
 		args := PoolFlag(f.status, p.ID) + " " + string(n.ID)
 		switch {
 		case load.Unhealthy == core.UnhealthyServing:
@@ -411,7 +416,8 @@ func (f *finder) groups(p *core.PoolStatus) {
 	if m == nil {
 		return
 	}
-	subject, flag := poolSubject(p.ID, ""), PoolFlag(f.status, p.ID)
+	subject := poolSubject(p.ID, "")
+	flag := PoolFlag(f.status, p.ID)
 	if m.SplitGroups > 0 || m.Strays > 0 {
 		f.warnf("groups_split", subject, "Pool %s has %s", p.ID, SplitGroups(m)).fix("This ends by itself. If it does not, run 'roost rebalance%s' and 'roost members'.", flag)
 	}

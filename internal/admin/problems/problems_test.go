@@ -141,7 +141,8 @@ func TestConnectionLimitProblemExpiresAfterTheLastRefusal(t *testing.T) {
 		299 * time.Second: "warn connection_limit",
 		5 * time.Minute:   "",
 	} {
-		s, last := healthy(), testTime().Add(-age)
+		s := healthy()
+		last := testTime().Add(-age)
 		s.Listeners[0].LastRefused = &last
 		if got := summary(problems.Find(s, &problems.Traffic{}, testTime())); got != want {
 			t.Errorf("%v after the last refusal: problems = %q, want %q", age, got, want)
@@ -155,7 +156,8 @@ func TestCertificateIsReportedOnceFrom14DaysBeforeExpiry(t *testing.T) {
 		14*24*time.Hour - time.Second: "warn certificate_expiring",
 		-time.Second:                  "error certificate_expired",
 	} {
-		s, certs := healthy(), []core.CertStatus{{File: "web.pem", NotAfter: testTime().Add(left)}}
+		s := healthy()
+		certs := []core.CertStatus{{File: "web.pem", NotAfter: testTime().Add(left)}}
 		s.Listeners = []core.ListenerStatus{{Name: "a", Certificates: certs}, {Name: "b", Certificates: certs}}
 		if got := summary(problems.Find(s, &problems.Traffic{}, testTime())); got != want {
 			t.Errorf("certificate with %v left: problems = %q, want %q", left, got, want)
@@ -172,7 +174,8 @@ func TestExpiryWarningDependsOnCertificateLifetime(t *testing.T) {
 		{6 * day, 6 * day, ""}, {6 * day, day, ""}, {6 * day, day - time.Second, "warn certificate_expiring"},
 		{3650 * day, 14 * day, ""}, {3650 * day, 13 * day, "warn certificate_expiring"},
 	} {
-		s, end := healthy(), testTime().Add(c.left)
+		s := healthy()
+		end := testTime().Add(c.left)
 		s.Listeners = []core.ListenerStatus{{Name: "a", Certificates: []core.CertStatus{{File: "web.pem", NotBefore: end.Add(-c.lifetime), NotAfter: end}}}}
 		if got := summary(problems.Find(s, &problems.Traffic{}, testTime())); got != c.want {
 			t.Errorf("certificate with %v of %v left: problems = %q, want %q", c.left, c.lifetime, got, c.want)
@@ -208,11 +211,14 @@ func TestOutageReplacesFailingRequests(t *testing.T) {
 }
 
 func TestProblemsAreOrderedBySeverityThenCodeThenNewest(t *testing.T) {
-	s, now := healthy(), testTime()
-	older, newer := node("older", core.Unhealthy), node("newer", core.Unhealthy)
+	s := healthy()
+	now := testTime()
+	older := node("older", core.Unhealthy)
+	newer := node("newer", core.Unhealthy)
 	older.Since, newer.Since = now.Add(-time.Hour), now.Add(-time.Minute)
 	s.Pools[0].Nodes = append(s.Pools[0].Nodes, node("ailing", core.Degraded), older, newer)
-	s.Reload.OK, s.Draining = false, true
+	s.Reload.OK = false
+	s.Draining = true
 	traffic := &problems.Traffic{Pools: map[core.PoolID]problems.Pool{"app": {Requests: 10, Failed: 10}}}
 	const want = "error requests_failing, warn shutting_down, warn node_unhealthy newer, warn node_unhealthy older, warn node_degraded ailing, warn reload_failed"
 	if got := summary(problems.Find(s, traffic, now)); got != want {
@@ -313,7 +319,8 @@ func TestNewKeysAreOnlyARemarkAndOnlyInCaches(t *testing.T) {
 }
 
 func TestOwnNetworkOrResolverIsNamedInsteadOfEachNode(t *testing.T) {
-	n1, n2 := node("n1", core.Unhealthy), node("n2", core.Unhealthy)
+	n1 := node("n1", core.Unhealthy)
+	n2 := node("n2", core.Unhealthy)
 	relayed := n2
 	relayed.Via = "lb2"
 	for _, c := range []struct {

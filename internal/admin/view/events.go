@@ -27,7 +27,8 @@ const startUp = 2 * time.Second
 // recentEvents returns the events that an operator needs to understand the present state. 'roost
 // events' shows all of them.
 func (s *scene) recentEvents() []api.EventLine {
-	all, serving := []api.EventLine{}, s.servingSince()
+	all := []api.EventLine{}
+	serving := s.servingSince()
 	for i := 0; i < len(s.events) && len(all) < maxEvents; i++ {
 		if e := &s.events[i]; !isRoutine(e, serving) && s.concerns(e) {
 			all = append(all, api.EventLine{Time: e.Time, Level: e.Level, Text: shorten(s.eventText(e.Message, e.Attrs))})
@@ -111,7 +112,7 @@ func (s *scene) eventText(text string, attributes json.RawMessage) string {
 func (s *scene) hideKey(text string) string {
 	before, _, _ := strings.Cut(text, `"`)
 	key, err := strconv.QuotedPrefix(text[len(before):])
-	if err != nil || s.showKeys == core.ShowKeysAll || !strings.HasSuffix(before, "key ") && !strings.HasSuffix(before, "pin ") {
+	if err != nil || s.showKeys == core.ShowKeysAll || (!strings.HasSuffix(before, "key ") && !strings.HasSuffix(before, "pin ")) {
 		return text
 	}
 	return strings.NewReplacer("key "+key, "a key", key, "of a key").Replace(text)

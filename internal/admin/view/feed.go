@@ -59,9 +59,11 @@ func (m *Monitor) Follow(ctx context.Context, screen api.Screen) (iter.Seq2[stri
 		defer m.leave(id, fd)
 		var expected uint64 // frame 0 has no delta
 		for f := m.latest(fd); f != nil; f = m.latest(fd) {
-			name, data := api.EventView, f.whole
+			name := api.EventView
+			data := f.whole
 			if f.change != nil && f.number == expected {
-				name, data = api.EventChange, f.change
+				name = api.EventChange
+				data = f.change
 			}
 			if expected = f.number + 1; !yield(name, data()) {
 				return
@@ -101,7 +103,8 @@ func (m *Monitor) join(id api.Screen) *feed {
 	if fd == nil {
 		fd = &feed{}
 		if v, err := m.view(id, f); err == nil {
-			fd.latest, m.feeds[id] = newFrame(v, nil), fd
+			fd.latest = newFrame(v, nil)
+			m.feeds[id] = fd
 		}
 	}
 	fd.viewers++

@@ -28,8 +28,11 @@ func (w *world) randomize(r *rand.Rand, node int) {
 func TestApplyingChangesReproducesTheView(t *testing.T) {
 	for seed := range uint64(10) {
 		inWorld(t, 2, 5, func(t *testing.T, w *world) {
-			r, got, changes := rand.New(rand.NewPCG(seed, 0)), new(api.View), 0
-			w.status.Listeners, w.status.Services = []core.ListenerStatus{{Name: "web"}}, []core.ServiceStatus{{ID: "shop", Address: ":81"}}
+			r := rand.New(rand.NewPCG(seed, 0))
+			got := new(api.View)
+			changes := 0
+			w.status.Listeners = []core.ListenerStatus{{Name: "web"}}
+			w.status.Services = []core.ServiceStatus{{ID: "shop", Address: ":81"}}
 			screen := []api.Screen{{Pool: "p0"}, {Pool: "p0"}, {Overview: true}, {Service: "shop"}}[seed%4]
 			next, _ := w.watchScreen(screen)
 			mutations := []func(){
@@ -47,7 +50,11 @@ func TestApplyingChangesReproducesTheView(t *testing.T) {
 					w.keys.counts.Sampled = r.IntN(2) == 0
 				},
 				func() { w.move(warm.Failed, "n1", 5, "n0", "n2") },
-				func() { w.keys.report.Moves, w.keys.report.Busiest, w.events = nil, nil, nil },
+				func() {
+					w.keys.report.Moves = nil
+					w.keys.report.Busiest = nil
+					w.events = nil
+				},
 				func() { w.keys.report.Busiest = []warm.BusyKey{{Name: "k", Secret: r.IntN(2) == 0, Rate: r.Float64()}} },
 				func() { w.events = append(w.events, api.Event{Message: "listening"}) },
 				func() { w.status.Pools[0].Nodes[4].ID = core.NodeID(fmt.Sprint("n", 4+r.IntN(2))) },
@@ -60,7 +67,8 @@ func TestApplyingChangesReproducesTheView(t *testing.T) {
 					got = new(api.View)
 					err = json.Unmarshal(data, got)
 				} else {
-					changes, err = changes+1, got.Apply(data)
+					changes = changes + 1
+					err = got.Apply(data)
 				}
 				if want := w.show(screen); err != nil || !reflect.DeepEqual(got, want) || strings.Contains(string(data), "null") {
 					t.Fatalf("seed %d: view after the event %s (error %v), which must not contain null:\n got %+v\nwant %+v", seed, data, err, got, want)

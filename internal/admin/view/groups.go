@@ -21,7 +21,7 @@ func groupCount(m *core.MovesStatus) (n int) {
 // groups describes the long connections of a pool, and adds each node's part to v.Nodes. It returns
 // nil for a pool without moves, and for one that serves only requests.
 func (s *scene) groups(v *api.View, m *core.MovesStatus) *api.Groups {
-	if m == nil || m.Connections == 0 && v.Totals.Connections == 0 && s.meter.total.served > 0 {
+	if m == nil || (m.Connections == 0 && v.Totals.Connections == 0 && s.meter.total.served > 0) {
 		return nil
 	}
 	loads := map[core.NodeID]core.NodeLoad{}
@@ -31,7 +31,9 @@ func (s *scene) groups(v *api.View, m *core.MovesStatus) *api.Groups {
 	for i := range v.Nodes {
 		n := &v.Nodes[i]
 		load := loads[n.ID]
-		n.Open, n.Share, n.Groups = load.Open, load.Share, load.Groups
+		n.Open = load.Open
+		n.Share = load.Share
+		n.Groups = load.Groups
 		if load.Full && n.Reason == "" {
 			n.Reason = fmt.Sprintf("uses %.0f %% of its memory", 100*load.Memory)
 		}
@@ -43,7 +45,8 @@ func (s *scene) groups(v *api.View, m *core.MovesStatus) *api.Groups {
 		if len(load.Keys) == 0 {
 			group.Name = fmt.Sprintf("slot %d", load.Slot)
 		} else if short := shorten(group.Name); short != group.Name {
-			group.Name, group.Masked = short, true
+			group.Name = short
+			group.Masked = true
 		}
 		g.Largest = append(g.Largest, group)
 	}

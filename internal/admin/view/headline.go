@@ -158,7 +158,8 @@ func (s *scene) nodesIn(v *api.View, state string) (h api.Headline) {
 	if len(nodes) == 0 {
 		return h
 	}
-	last, words := lastChanged(nodes), wordsOf(state)
+	last := lastChanged(nodes)
+	words := wordsOf(state)
 	detail := s.ago(last.Since) + because(last.Reason)
 	if len(nodes) == 1 {
 		h = api.Headline{Level: api.LevelInfo, Text: fmt.Sprintf("%s %s%s.", last.Name(), words.became, detail), Short: fmt.Sprintf("%s %s.", last.Name(), words.one)}
@@ -190,7 +191,8 @@ func (s *scene) keysOf(nodes []api.ViewNode, cause warm.Cause) string {
 				if m.Cause != cause || mono.CurrentOffset().UTC(m.Last).Before(n.Since.Add(-time.Minute)) { // retries move keys before a node is marked unhealthy
 					break
 				}
-				moves, moved = append(moves, m), moved+m.Keys
+				moves = append(moves, m)
+				moved = moved + m.Keys
 			}
 		}
 		waiting = waiting || n.Warm+n.Left > s.roundKeys(moved)
@@ -216,7 +218,8 @@ func (s *scene) keysOf(nodes []api.ViewNode, cause warm.Cause) string {
 
 // healthyHeadline returns the headline for a pool in which no node is out.
 func (s *scene) healthyHeadline(v *api.View) api.Headline {
-	t, nodes := &v.Totals, ". "+healthText(v.Nodes)
+	t := &v.Totals
+	nodes := ". " + healthText(v.Nodes)
 	switch {
 	case v.Pool == "":
 		return newHeadline(api.LevelInfo, "This balancer has no pools", "")

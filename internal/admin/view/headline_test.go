@@ -45,7 +45,8 @@ func TestHeadlines(t *testing.T) {
 		{"warn: Node n2 in pool p0 is degraded: slow.", func(w *world) { w.judge(0, 2, core.Degraded, "slow"); kill(w, 1, 0) }},
 		{"info: n0 began draining 7 s ago. 5 keys moved to n2; all others stayed.", func(w *world) {
 			w.pass(100)
-			w.status.Pools[0].Nodes[0].Duty, w.status.Pools[0].Nodes[0].Held = "draining", &core.Held{Since: time.Now()}
+			w.status.Pools[0].Nodes[0].Duty = "draining"
+			w.status.Pools[0].Nodes[0].Held = &core.Held{Since: time.Now()}
 			w.move(warm.Drained, "n0", 5, "n2")
 		}},
 		{"info: n0 began draining 7 s ago. The drain waits for 12 sessions.", func(w *world) {
@@ -88,7 +89,8 @@ func TestKeysAreMasked(t *testing.T) {
 		} {
 			for show, want := range byShowKeys {
 				key.Hash = 0x0123abcd << 32
-				w.keys.report.Busiest, w.settings.ShowKeys = []warm.BusyKey{key}, core.ShowKeys(show)
+				w.keys.report.Busiest = []warm.BusyKey{key}
+				w.settings.ShowKeys = core.ShowKeys(show)
 				if got := w.look("").Keys[0]; got.Key != want || got.Masked != (want != key.Name) {
 					t.Errorf("key %+v with show_keys %d is shown as %+v, want %q", key, show, got, want)
 				}

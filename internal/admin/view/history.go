@@ -35,7 +35,8 @@ func (h *history) add(uptime time.Duration, requests float64, cameHome *core.Cam
 		return
 	}
 	if h.steps == nil {
-		h.steps, h.latest = new([historySteps]step), now
+		h.steps = new([historySteps]step)
+		h.latest = now
 	}
 	for h.latest < now {
 		h.latest++
@@ -51,20 +52,23 @@ func (s *step) lower(to *core.CameHome) {
 		return
 	}
 	if share := uint16(to.Share*1e4 + 0.5); !s.counted || share < s.lowest {
-		s.lowest, s.counted = share, true
+		s.lowest = share
+		s.counted = true
 	}
 }
 
 // view returns the history in API form. The last step uses the current totals, because it may still
 // be too short for a meaningful rate.
 func (h *history) view(uptime time.Duration, present *api.Totals) api.History {
-	v, now := noHistory(), int(uptime/historyStep)
+	v := noHistory()
+	now := int(uptime / historyStep)
 	for i := max(now-historySteps+1, 0); i <= now; i++ {
 		var s step
 		if h.steps != nil && i <= h.latest {
 			s = h.steps[i%historySteps]
 		}
-		rate, share := roundRate(float64(s.requests)/historyStep.Seconds()), -1.0
+		rate := roundRate(float64(s.requests) / historyStep.Seconds())
+		share := -1.0
 		if i == now {
 			rate = present.Rate
 			s.lower(present.CameHome)
@@ -72,7 +76,8 @@ func (h *history) view(uptime time.Duration, present *api.Totals) api.History {
 		if s.counted {
 			share = float64(s.lowest) / 1e4
 		}
-		v.CameHome, v.Rate = append(v.CameHome, share), append(v.Rate, rate)
+		v.CameHome = append(v.CameHome, share)
+		v.Rate = append(v.Rate, rate)
 		if s.counted && share < v.CameHomeFloor {
 			v.CameHomeFloor = 0
 		}

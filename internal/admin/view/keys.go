@@ -64,7 +64,7 @@ func sessionNode(p *core.PoolView, key core.KeyHash, now mono.Time) (_ core.Node
 		return "", false
 	}
 	ref := m.Get(key, now).Node
-	if ref == core.NoNode || p.Nodes[ref].EffectiveWeight == 0 && p.Nodes[ref].AdminState != core.AdminDraining {
+	if ref == core.NoNode || (p.Nodes[ref].EffectiveWeight == 0 && p.Nodes[ref].AdminState != core.AdminDraining) {
 		return "", false
 	}
 	return p.Nodes[ref].ID, true
@@ -89,7 +89,8 @@ func keyName(k *warm.BusyKey, show core.ShowKeys) (name string, masked bool) {
 // homes returns the key's homes that accept requests or, if there are none, the successor that
 // takes over.
 func homes(p *core.PoolView, key core.KeyHash) []core.NodeID {
-	ids, most := []core.NodeID{}, maxHomes
+	ids := []core.NodeID{}
+	most := maxHomes
 	if p.HasOwners() {
 		most = 1
 	}
@@ -147,7 +148,8 @@ func (s *scene) movedText(moves ...*warm.Move) string {
 	for _, m := range moves {
 		for _, to := range m.To {
 			if !slices.ContainsFunc(moves, func(next *warm.Move) bool { return next != m && next.Node == to.Node }) { // avoid counting keys that moved twice
-				keys, targets = keys+to.Keys, append(targets, to.Node)
+				keys = keys + to.Keys
+				targets = append(targets, to.Node)
 			}
 		}
 	}

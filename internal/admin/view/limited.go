@@ -35,7 +35,7 @@ func (s *scene) limited() (list []api.Limited) {
 	sums := map[uint64]rate.Refusal{}
 	for _, tick := range s.refusals {
 		for _, r := range tick {
-			if s.screen.Overview || s.pool.ID != "" && r.Route.PoolID == s.pool.ID {
+			if s.screen.Overview || (s.pool.ID != "" && r.Route.PoolID == s.pool.ID) {
 				r.Count += sums[r.Bucket].Count
 				sums[r.Bucket] = r
 			}

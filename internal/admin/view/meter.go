@@ -70,11 +70,19 @@ func hasRequests(n core.NodeView) bool { return n.Live != nil && n.Live.Requests
 // read updates the totals. It may be called at any time.
 func (p *poolMeter) read(pool *core.PoolView, o core.Outcomes, keys warm.Counts) {
 	t := &p.total
-	t.served, t.refused, t.failed, t.retries = float64(o.Served), float64(o.Refused), float64(o.Failed), float64(pool.Live.Retries.Load())
-	t.home, t.busy, t.gone, t.moved, p.sampled = keys.Home, keys.Busy, keys.Gone, keys.Moved, keys.Sampled
+	t.served = float64(o.Served)
+	t.refused = float64(o.Refused)
+	t.failed = float64(o.Failed)
+	t.retries = float64(pool.Live.Retries.Load())
+	t.home = keys.Home
+	t.busy = keys.Busy
+	t.gone = keys.Gone
+	t.moved = keys.Moved
+	p.sampled = keys.Sampled
 	t.first = keys.First
 	t.keyless = keys.Keyless
-	t.firstHome, t.otherNode = keys.FirstHome, keys.OtherNode
+	t.firstHome = keys.FirstHome
+	t.otherNode = keys.OtherNode
 	if !slices.EqualFunc(p.nodes, pool.Nodes, func(m *nodeMeter, n core.NodeView) bool { return m == nil || m.live == n.Live }) {
 		p.rearrange(pool.Nodes)
 	}
@@ -227,7 +235,8 @@ func (l *latencies) quantile(q float64) float64 {
 	}
 	for i, n := range l {
 		if n > 0 && rank <= float64(n) {
-			from, to := float64(core.LatencyFloor(i)), float64(core.LatencyFloor(i+1))
+			from := float64(core.LatencyFloor(i))
+			to := float64(core.LatencyFloor(i + 1))
 			return significant((from+(to-from)*rank/float64(n))/1e6, 2)
 		}
 		rank -= float64(n)

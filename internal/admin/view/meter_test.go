@@ -47,7 +47,9 @@ func TestPoolTotalsKeepCountsOfRemovedNodes(t *testing.T) {
 			p.Nodes[0].Live.Requests.Add(30)
 			p.Nodes[1].Live.Requests.Add(5)
 		})
-		p.Nodes, w.status.Pools[0].Nodes, w.keys.report.Nodes = p.Nodes[1:], w.status.Pools[0].Nodes[1:], nil
+		p.Nodes = p.Nodes[1:]
+		w.status.Pools[0].Nodes = w.status.Pools[0].Nodes[1:]
+		w.keys.report.Nodes = nil
 		if v := w.look(""); v.Totals.Rate != 35 || v.Nodes[0].Rate != 5 {
 			t.Errorf("view after n0 was removed = %+v, want a total rate of 35, and 5 on the first node", v)
 		}

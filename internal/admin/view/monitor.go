@@ -80,7 +80,8 @@ func New(o Options) *Monitor {
 
 // Run collects keys, samples counters and publishes to viewers until ctx is done.
 func (m *Monitor) Run(ctx context.Context) error {
-	second, collect := m.opts.Activity.NewTimer(time.Second), m.opts.Activity.NewTimer(warm.CollectEvery)
+	second := m.opts.Activity.NewTimer(time.Second)
+	collect := m.opts.Activity.NewTimer(warm.CollectEvery)
 	defer second.Stop()
 	defer collect.Stop()
 	var soon <-chan time.Time
@@ -162,8 +163,9 @@ func (m *Monitor) skipsStatus(now time.Time) bool {
 	defer m.mu.Unlock()
 	// The engine notes a request when it arrives, and counts it a moment later.
 	changed := event != m.lastEvent || m.opts.Activity.NotedWithin(now.Sub(m.searchedAt)+time.Second)
-	if changed || m.onsets.Any() && m.opts.Activity.NotedWithin(problemsFade) {
-		m.searchedAt, m.lastEvent = now, event
+	if changed || (m.onsets.Any() && m.opts.Activity.NotedWithin(problemsFade)) {
+		m.searchedAt = now
+		m.lastEvent = event
 		return false
 	}
 	m.traffic.note(reading{at: now, totals: m.traffic[len(m.traffic)-1].totals})
@@ -206,7 +208,8 @@ func (m *Monitor) snapshot() *core.Snapshot {
 
 // read updates and returns the meter of a pool. It returns nil if the pool never had a request.
 func (m *Monitor) read(pool *core.PoolView) *poolMeter {
-	p, outcomes := m.pools[pool.Live], m.opts.Counters.Outcomes(pool.ID)
+	p := m.pools[pool.Live]
+	outcomes := m.opts.Counters.Outcomes(pool.ID)
 	if p == nil {
 		if outcomes == (core.Outcomes{}) && !slices.ContainsFunc(pool.Nodes, hasRequests) {
 			return nil
@@ -231,7 +234,9 @@ func (m *Monitor) gather(screens ...api.Screen) *facts {
 	f := &facts{status: m.opts.Status()}
 	f.status.Problems, _ = problems.Split(f.status.Problems)
 	if len(screens) > 0 {
-		f.events, f.showKeys, f.services = m.opts.Events(searchedEvents), m.opts.Settings().ShowKeys, m.askSupervisor(screens, len(f.status.Services) > 0)
+		f.events = m.opts.Events(searchedEvents)
+		f.showKeys = m.opts.Settings().ShowKeys
+		f.services = m.askSupervisor(screens, len(f.status.Services) > 0)
 	}
 	return f
 }
@@ -265,7 +270,9 @@ func (m *Monitor) view(screen api.Screen, f *facts) (*api.View, error) {
 			return nil, err
 		}
 		if pool.ID != "" {
-			s.pool, s.report, s.meter = pool, m.opts.Warm.Report(pool, mono.Of(s.now)), cmp.Or(m.read(pool), s.meter)
+			s.pool = pool
+			s.report = m.opts.Warm.Report(pool, mono.Of(s.now))
+			s.meter = cmp.Or(m.read(pool), s.meter)
 		}
 	}
 	return s.view(), nil
@@ -274,7 +281,9 @@ func (m *Monitor) view(screen api.Screen, f *facts) (*api.View, error) {
 // find returns the pool with the given ID. If id is empty, it returns the busiest pool, or an empty
 // PoolView if there are no pools.
 func (m *Monitor) find(id core.PoolID) (*core.PoolView, error) {
-	s, busiest, most := m.snapshot(), &core.PoolView{}, []float64(nil)
+	s := m.snapshot()
+	busiest := &core.PoolView{}
+	most := []float64(nil)
 	for i := range s.Pools {
 		switch pool := &s.Pools[i]; id {
 		case "":

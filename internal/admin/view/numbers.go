@@ -36,7 +36,8 @@ func apportion(parts float64, shares ...float64) []float64 {
 	for i, s := range shares {
 		sum += s
 		upTo := math.Round(sum * parts)
-		shares[i], given = (upTo-given)/parts, upTo
+		shares[i] = (upTo - given) / parts
+		given = upTo
 	}
 	return shares
 }

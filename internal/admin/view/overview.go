@@ -18,11 +18,13 @@ func (s *scene) overview(v *api.View) {
 	var requests, failed uint64
 	for _, item := range v.Items {
 		if item.Kind == api.KindListener {
-			requests, failed = requests+s.recent.count(listenerRequests, item.Name), failed+s.recent.count(listenerFailed, item.Name)
+			requests = requests + s.recent.count(listenerRequests, item.Name)
+			failed = failed + s.recent.count(listenerFailed, item.Name)
 			v.Totals.Connections += item.Connections
 		}
 	}
-	v.Totals.Rate, v.Totals.Errors = roundRate(float64(requests)/s.recent.seconds()), shareOf(float64(failed), float64(requests))
+	v.Totals.Rate = roundRate(float64(requests) / s.recent.seconds())
+	v.Totals.Errors = shareOf(float64(failed), float64(requests))
 	for i := range s.status.Pools {
 		v.Totals.InFlight += s.status.Pools[i].InFlight
 		v.Totals.Queued += s.status.Pools[i].Waiting
@@ -40,7 +42,8 @@ func (s *scene) countedTraffic(requests, failed counterKind, name string) api.Tr
 }
 
 func (s *scene) listenerItems() (items []api.Item) {
-	services, places := map[string]*core.ServiceStatus{}, map[string]int{}
+	services := map[string]*core.ServiceStatus{}
+	places := map[string]int{}
 	for i := range s.status.Services {
 		services[s.status.Services[i].Address] = &s.status.Services[i]
 	}
@@ -51,7 +54,8 @@ func (s *scene) listenerItems() (items []api.Item) {
 			continue
 		}
 		item := s.item(api.KindListener, l.Name, "open", l.Address)
-		item.Counted, item.Traffic = true, s.countedTraffic(listenerRequests, listenerFailed, l.Name)
+		item.Counted = true
+		item.Traffic = s.countedTraffic(listenerRequests, listenerFailed, l.Name)
 		item.Connections = l.Connections
 		if l.TLS {
 			item.Detail += ", TLS"
@@ -60,17 +64,22 @@ func (s *scene) listenerItems() (items []api.Item) {
 		case l.Retired:
 			item.State = "removed, closing"
 		case l.ServedBy != "":
-			item.State, item.Counted = "served by "+l.ServedBy, false
+			item.State = "served by " + l.ServedBy
+			item.Counted = false
 		case service != nil:
 			item.Detail += " → service " + string(service.ID)
-			item.Service, item.Counted, item.Traffic = service.ID, false, api.Traffic{Connections: int64(service.Connections)}
+			item.Service = service.ID
+			item.Counted = false
+			item.Traffic = api.Traffic{Connections: int64(service.Connections)}
 			if at := s.problemSummaries.of(api.KindService, string(service.ID)); at.level == api.LevelError {
-				item.State, item.Level = "refusing clients", at.level
+				item.State = "refusing clients"
+				item.Level = at.level
 			}
 		case item.Level == api.LevelError:
 			item.State = "refusing clients"
 		}
-		places[l.Name], items = len(items), append(items, item)
+		places[l.Name] = len(items)
+		items = append(items, item)
 	}
 	return items
 }
@@ -79,7 +88,8 @@ func (s *scene) routeItems() (items []api.Item) {
 	seen := map[string]bool{}
 	for i := range s.snapshot.Listeners {
 		l := &s.snapshot.Listeners[i]
-		inMatch, inRedirect := l.Settings.Variables.In(".match."), l.Settings.Variables.In(".redirect")
+		inMatch := l.Settings.Variables.In(".match.")
+		inRedirect := l.Settings.Variables.In(".redirect")
 		for _, r := range l.Routes {
 			if l.Retired || seen[r.Name] {
 				continue
@@ -153,10 +163,12 @@ func (s *scene) standsForService(p *core.PoolStatus) bool {
 
 func (s *scene) poolItem(p *core.PoolStatus) api.Item {
 	item := s.item(api.KindPool, string(p.ID), nodesText(p.Nodes), "")
-	item.Pool, item.Counted = p.ID, true
+	item.Pool = p.ID
+	item.Counted = true
 	if m := s.meters[p.ID]; m != nil {
 		r := m.recent()
-		item.Rate, item.Errors = roundRate(r.requests()/s.clock.seconds(s.now)), shareOf(r.failed, r.requests())
+		item.Rate = roundRate(r.requests() / s.clock.seconds(s.now))
+		item.Errors = shareOf(r.failed, r.requests())
 	}
 	for i := range p.Nodes {
 		item.Connections += p.Nodes[i].Connections
@@ -191,7 +203,8 @@ func (s *scene) serviceItems() (items []api.Item) {
 	for i := range s.status.Services {
 		service := &s.status.Services[i]
 		item := s.item(api.KindService, string(service.ID), serviceState(service), service.Address)
-		item.Service, item.Connections = service.ID, int64(service.Connections)
+		item.Service = service.ID
+		item.Connections = int64(service.Connections)
 		if service.Instances > 1 {
 			item.Detail += ", " + human.Count(service.Instances, "instance")
 		}
@@ -211,13 +224,15 @@ func (s *scene) serviceItems() (items []api.Item) {
 	}
 	for i := range s.status.Pools {
 		if a := s.announced[s.status.Pools[i].ID]; a != nil {
-			item, up := s.poolItem(&s.status.Pools[i]), 0
+			item := s.poolItem(&s.status.Pools[i])
+			up := 0
 			for _, n := range a.Nodes {
 				if n.State == "up" {
 					up++
 				}
 			}
-			item.Kind, item.State = api.KindService, fmt.Sprintf("%d of %s up", up, human.Count(len(a.Nodes), "node"))
+			item.Kind = api.KindService
+			item.State = fmt.Sprintf("%d of %s up", up, human.Count(len(a.Nodes), "node"))
 			item.Detail = strings.TrimPrefix(human.FirstFew(a.Domains)+" from "+agents(a), " ")
 			items = append(items, item)
 		}
@@ -243,7 +258,8 @@ func (s *scene) certificateItems() (items []api.Item) {
 				state = "expired" + s.ago(c.NotAfter)
 			}
 			if !seen[c.File] {
-				seen[c.File], items = true, append(items, s.item(api.KindCertificate, c.File, state, human.FirstFew(c.Names)))
+				seen[c.File] = true
+				items = append(items, s.item(api.KindCertificate, c.File, state, human.FirstFew(c.Names)))
 			}
 		}
 	}

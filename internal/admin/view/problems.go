@@ -27,7 +27,9 @@ func (m *Monitor) Describe(s *core.Status) {
 	show := m.opts.Settings().ShowKeys
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	now, snapshot, meters := time.Now(), m.snapshot(), map[core.PoolID]*poolMeter{}
+	now := time.Now()
+	snapshot := m.snapshot()
+	meters := map[core.PoolID]*poolMeter{}
 	m.opts.Warm.Collect(m.opts.Snapshot.Load(), mono.Of(now)) // otherwise a node could be blamed for a key that is still queued
 	for i := range snapshot.Pools {
 		pool := &snapshot.Pools[i]
@@ -118,7 +120,7 @@ func (s problemSummaries) of(kind, name string) problemSummary {
 
 // isOwn reports whether p is a problem of the pool or service on this screen.
 func (s *scene) isOwn(p *core.Problem) bool {
-	return p.Subject.Kind == api.KindPool && p.Subject.Name == string(s.pool.ID) || p.Subject.Kind == api.KindService && p.Subject.Name == string(s.screen.Service)
+	return (p.Subject.Kind == api.KindPool && p.Subject.Name == string(s.pool.ID)) || (p.Subject.Kind == api.KindService && p.Subject.Name == string(s.screen.Service))
 }
 
 func (s *scene) problems() []core.Problem {
@@ -138,7 +140,8 @@ func (s *scene) problems() []core.Problem {
 		if p.Code == "key_failing" || p.Code == "requests_failing" || p.Code == "key_dominant" {
 			continue // quoteKey has masked the secret keys
 		}
-		p.Text, p.Details = s.hideKey(p.Text), slices.Clone(p.Details[:min(len(p.Details), maxDetails)])
+		p.Text = s.hideKey(p.Text)
+		p.Details = slices.Clone(p.Details[:min(len(p.Details), maxDetails)])
 		for j := range p.Details {
 			p.Details[j] = s.hideKey(p.Details[j])
 		}

@@ -37,7 +37,8 @@ type scene struct {
 }
 
 func (s *scene) view() *api.View {
-	s.problemSummaries, s.announced = summarizeProblems(s.status.Problems), problems.Announced(&s.status)
+	s.problemSummaries = summarizeProblems(s.status.Problems)
+	s.announced = problems.Announced(&s.status)
 	v := &api.View{Screen: api.ScreenPool, Start: api.ScreenOverview, Time: s.now.UTC().Truncate(time.Millisecond), Cluster: s.status.Cluster, Pool: s.pool.ID,
 		Problems: s.problems(), ProblemCount: len(s.status.Problems),
 		Pools: make([]api.ViewPool, len(s.status.Pools)), Keys: s.busyKeys(), Moves: s.moves(), Events: s.recentEvents(), Limited: s.limited()}
@@ -53,15 +54,19 @@ func (s *scene) view() *api.View {
 		}
 	}
 	slices.SortFunc(v.Pools, func(a, b api.ViewPool) int { return cmp.Compare(a.ID, b.ID) })
-	v.Keeps, v.KeepsGuessed = own.Keeps, own.KeepsGuessed
+	v.Keeps = own.Keeps
+	v.KeepsGuessed = own.KeepsGuessed
 	v.Scope, v.Balancers = balancers(&s.status.Members)
 	v.Nodes, v.Totals = s.figures(own)
 	switch {
 	case s.screen.Overview:
-		v.Screen, v.History = api.ScreenOverview, noHistory()
+		v.Screen = api.ScreenOverview
+		v.History = noHistory()
 		s.overview(v)
 	case s.screen.Service != "":
-		v.Screen, v.History, v.Service = api.ScreenService, noHistory(), s.service()
+		v.Screen = api.ScreenService
+		v.History = noHistory()
+		v.Service = s.service()
 	default:
 		v.History, v.Groups = s.meter.history.view(s.now.Sub(s.clock.started), &v.Totals), s.groups(v, own.Moves)
 		s.addAgents(v)
@@ -86,25 +91,31 @@ func (s *scene) addAgents(v *api.View) {
 	}
 	for i := range v.Nodes {
 		n := &v.Nodes[i]
-		n.Agent, n.Reason = string(byAddress[n.Address].From), cmp.Or(n.Reason, problems.PlainReason(byAddress[n.Address].Reason))
+		n.Agent = string(byAddress[n.Address].From)
+		n.Reason = cmp.Or(n.Reason, problems.PlainReason(byAddress[n.Address].Reason))
 	}
 }
 
 func (s *scene) figures(p *core.PoolStatus) ([]api.ViewNode, api.Totals) {
-	seconds, recent := s.clock.seconds(s.now), s.meter.recent()
+	seconds := s.clock.seconds(s.now)
+	recent := s.meter.recent()
 	t := api.Totals{CameHome: s.meter.cameHome(), Keys: s.roundKeys(s.report.Keys), About: s.meter.sampled,
 		Rate: roundRate(recent.requests() / seconds), Errors: shareOf(recent.failed, recent.requests()), InFlight: p.InFlight, Queued: p.Waiting}
 	t.NewKeys, t.NoKey = recent.unmeasured()
 	t.FirstHome = recent.firstHomeShare()
 	listed := problems.Listed(p)
-	nodes, byID := make([]api.ViewNode, len(listed)), make(map[core.NodeID]*api.Figures, len(listed))
+	nodes := make([]api.ViewNode, len(listed))
+	byID := make(map[core.NodeID]*api.Figures, len(listed))
 	for i := range listed {
-		nodes[i], byID[listed[i].ID] = viewNode(&listed[i]), &nodes[i].Figures
+		nodes[i] = viewNode(&listed[i])
+		byID[listed[i].ID] = &nodes[i].Figures
 		t.Connections += nodes[i].Connections
 	}
 	for ref, keys := range s.report.Nodes {
 		if f := byID[s.pool.Nodes[ref].ID]; f != nil {
-			f.Warm, f.MovedHere, f.Left = s.roundKeys(keys.Warm), s.roundKeys(keys.MovedHere), s.roundKeys(keys.Left)
+			f.Warm = s.roundKeys(keys.Warm)
+			f.MovedHere = s.roundKeys(keys.MovedHere)
+			f.Left = s.roundKeys(keys.Left)
 		}
 	}
 	var all latencies
@@ -117,11 +128,14 @@ func (s *scene) figures(p *core.PoolStatus) ([]api.ViewNode, api.Totals) {
 			all[i] += l[i]
 		}
 		if f := byID[s.pool.Nodes[ref].ID]; f != nil {
-			f.Rate, f.Errors = roundRate(float64(c.requests)/seconds), shareOf(float64(c.errors), float64(c.requests))
-			f.P50, f.P99 = l.quantile(0.5), l.quantile(0.99)
+			f.Rate = roundRate(float64(c.requests) / seconds)
+			f.Errors = shareOf(float64(c.errors), float64(c.requests))
+			f.P50 = l.quantile(0.5)
+			f.P99 = l.quantile(0.99)
 		}
 	}
-	t.P50, t.P99 = all.quantile(0.5), all.quantile(0.99)
+	t.P50 = all.quantile(0.5)
+	t.P99 = all.quantile(0.99)
 	slices.SortFunc(nodes, func(a, b api.ViewNode) int { return cmp.Compare(a.ID, b.ID) })
 	return nodes, t
 }
@@ -155,7 +169,8 @@ func memberStates(s *core.MembersStatus) []string {
 	otherEdits := s.OtherEdits()
 	states := make([]string, len(s.Members))
 	for i := range s.Members {
-		m, text := &s.Members[i], "in sync"
+		m := &s.Members[i]
+		text := "in sync"
 		switch {
 		case m.ID == s.Self:
 			text = "this balancer"

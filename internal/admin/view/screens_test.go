@@ -179,7 +179,8 @@ func TestDevicePoolShowsGroups(t *testing.T) {
 
 func TestEventsOmitTheStartAndLogins(t *testing.T) {
 	inWorld(t, 1, 1, func(t *testing.T, w *world) {
-		w.status.Started, w.status.Version = time.Now(), "v1"
+		w.status.Started = time.Now()
+		w.status.Version = "v1"
 		add := func(level, message string, kind api.EventKind) {
 			w.events = slices.Insert(w.events, 0, api.Event{Time: time.Now(), Level: level, Message: message, Tag: api.EventTag{Kind: kind}})
 		}

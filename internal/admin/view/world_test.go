@@ -77,20 +77,24 @@ func inWorld(t *testing.T, pools, nodes int, test func(*testing.T, *world)) {
 	clocktest.Run(t, func(t *testing.T) {
 		w := &world{t: t, outcomes: map[core.PoolID]*core.Outcomes{}, status: core.Status{Ready: true, Reload: core.ReloadStatus{OK: true}},
 			routes: map[[2]string][2]uint64{}, refusals: map[[2]string]uint64{}}
-		s, table := &core.Snapshot{}, &core.Table{SlotBits: 1, Pages: []*core.Page{{}}, Policy: core.Policy{Homes: 2}, Stride: []uint32{1}}
+		s := &core.Snapshot{}
+		table := &core.Table{SlotBits: 1, Pages: []*core.Page{{}}, Policy: core.Policy{Homes: 2}, Stride: []uint32{1}}
 		table.Pages[0].Rows[0] = core.Row{0, 1, 2, core.NoNode, core.NoNode, core.NoNode, core.NoNode, core.NoNode}
 		for i := range nodes {
 			table.Roster = append(table.Roster, core.RosterNode{ID: core.NodeID(fmt.Sprint("n", i)), Weight: core.WeightOne})
 		}
 		for i := range pools {
 			id := core.PoolID(fmt.Sprint("p", i))
-			pool, status := core.PoolView{ID: id, Table: table, Live: new(core.PoolLive)}, core.PoolStatus{ID: id}
+			pool := core.PoolView{ID: id, Table: table, Live: new(core.PoolLive)}
+			status := core.PoolStatus{ID: id}
 			for _, n := range table.Roster {
 				pool.Nodes = append(pool.Nodes, core.NodeView{ID: n.ID, EffectiveWeight: n.Weight, Live: new(core.Live)})
 				status.Nodes = append(status.Nodes, core.NodeStatus{ID: n.ID, Address: "10.0.100.100:8080", Verdict: "well", Duty: "up", Since: time.Now().UTC()})
 			}
 			pool.Seal()
-			s.Pools, w.status.Pools, w.outcomes[id] = append(s.Pools, pool), append(w.status.Pools, status), new(core.Outcomes)
+			s.Pools = append(s.Pools, pool)
+			w.status.Pools = append(w.status.Pools, status)
+			w.outcomes[id] = new(core.Outcomes)
 		}
 		w.current.Store(s)
 		w.keys.report.Nodes = make([]warm.NodeKeys, nodes)
@@ -126,12 +130,15 @@ func (w *world) serve(pool, node int, requests, errors uint64, took time.Duratio
 	for range min(requests, 100) {
 		live.Latency.Add(int64(took))
 	}
-	o.Served, o.Failed = o.Served+requests, o.Failed+errors
+	o.Served = o.Served + requests
+	o.Failed = o.Failed + errors
 }
 
 func (w *world) judge(pool, node int, verdict core.Health, reason string) {
 	n := &w.status.Pools[pool].Nodes[node]
-	n.Verdict, n.Reason, n.Since = verdict.Verdict(), reason, time.Now().UTC()
+	n.Verdict = verdict.Verdict()
+	n.Reason = reason
+	n.Since = time.Now().UTC()
 }
 
 // move records a move in which every node in to receives each keys.

@@ -132,12 +132,15 @@ func plainLine(s state) string {
 // summary formats the final result.
 func summary(s state) string {
 	var b strings.Builder
-	a, r := &s.Roost, &s.RoundRobin
-	ak, rk := a.Kill, r.Kill
+	a := &s.Roost
+	r := &s.RoundRobin
+	ak := a.Kill
+	rk := r.Kill
 	when := "Until " + nodeName(s.victim) + " was killed"
 	if !s.killed {
 		when = "Until the end, before any node was killed"
-		ak, rk = a.asKill(), r.asKill()
+		ak = a.asKill()
+		rk = r.asKill()
 	}
 	per := func(k *Kill) string {
 		return fmt.Sprintf("%s cold starts per function (%s for %s), p50 %s, p99 %s", twoDigits(k.PerFunction()), human.Thousands(k.Cold), human.Thousands(k.Called),

@@ -43,13 +43,20 @@ func before() state {
 
 func after() state {
 	s := before()
-	s.at, s.killed = 20*time.Second, true
-	s.warm[sideRoost][1], s.warm[sideRobin][1] = -1, -1
+	s.at = 20 * time.Second
+	s.killed = true
+	s.warm[sideRoost][1] = -1
+	s.warm[sideRobin][1] = -1
 	s.Roost.Kill = &Kill{At: 10 * time.Second, Cold: 198, Called: 198, P50: time.Millisecond, P99: 43400 * time.Microsecond, Homes: 48, Back: 47,
 		Restarts: 47, First: 2}
-	s.Roost.Calls, s.Roost.Cold, s.Roost.Called = 7954, 247, 200
+	s.Roost.Calls = 7954
+	s.Roost.Cold = 247
+	s.Roost.Called = 200
 	s.RoundRobin.Kill = &Kill{At: 10 * time.Second, Cold: 1186, Called: 198, P50: 1400 * time.Microsecond, P99: 271 * time.Millisecond}
-	s.RoundRobin.Calls, s.RoundRobin.Cold, s.RoundRobin.Called, s.RoundRobin.Late = 7954, 2286, 200, 120
+	s.RoundRobin.Calls = 7954
+	s.RoundRobin.Cold = 2286
+	s.RoundRobin.Called = 200
+	s.RoundRobin.Late = 120
 	s.Roost.Hot = &Hot{Calls: map[int]int{0: 104, 2: 101, 3: 97, 4: 95}}
 	s.RoundRobin.Hot = &Hot{Calls: map[int]int{0: 99, 2: 108, 3: 90, 4: 100}, Others: 540}
 	return s
@@ -66,7 +73,8 @@ func TestAFrameFitsATerminalAndNeverChangesItsHeight(t *testing.T) {
 	height := len(frame(before(), false))
 	for _, s := range []state{{opts: Options{}.withDefaults()}, before(), after()} {
 		s.warm = before().warm
-		plain, painted := frame(s, false), frame(s, true)
+		plain := frame(s, false)
+		painted := frame(s, true)
 		if len(plain) != height || height > 23 { // the cursor needs line 24
 			t.Errorf("frames have %d and %d lines, want the same height, at most 23", height, len(plain))
 		}

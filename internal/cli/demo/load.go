@@ -58,7 +58,8 @@ func choose(shares []float64, rnd *rand.Rand) int {
 // done, and then waits for the last responses. A machine that falls behind still sends every call.
 // Arrivals are a Poisson process, like those of many independent clients.
 func (s *demoRun) load(ctx context.Context) {
-	rnd, shares := s.rand(), popularity(s.opts.Functions)
+	rnd := s.rand()
+	shares := popularity(s.opts.Functions)
 	tr := keepAlive(s.clients())
 	defer tr.CloseIdleConnections()
 	// Do not cancel the last calls, or they would count as failed.

@@ -31,8 +31,12 @@ func TestFunctionsAreCalledByTheirPopularity(t *testing.T) {
 }
 
 func TestTheSameSeedGivesTheSameCalls(t *testing.T) {
-	a, b, c := demoRun{opts: Options{Seed: 7}}, demoRun{opts: Options{Seed: 7}}, demoRun{opts: Options{Seed: 8}}
-	x, y, z := a.rand(), b.rand(), c.rand()
+	a := demoRun{opts: Options{Seed: 7}}
+	b := demoRun{opts: Options{Seed: 7}}
+	c := demoRun{opts: Options{Seed: 8}}
+	x := a.rand()
+	y := b.rand()
+	z := c.rand()
 	same := 0
 	for range 100 {
 		u := x.Uint64()

@@ -29,9 +29,11 @@ type Hot struct {
 
 // Busiest returns the busiest node's share of the hot function's calls.
 func (h *Hot) Busiest() float64 {
-	most, all := 0, 0
+	most := 0
+	all := 0
 	for _, n := range h.Calls {
-		most, all = max(most, n), all+n
+		most = max(most, n)
+		all = all + n
 	}
 	return share(most, all)
 }

@@ -44,7 +44,8 @@ func (r series) scale() line { return dim.of(r.number(r.low) + "–" + r.number(
 
 // height returns the height of column i of n on the scale, from 0 to 1, or -1 if it has no value.
 func (r series) height(i, n int) float64 {
-	from, shown := i*len(r.values)/n, -1.0
+	from := i * len(r.values) / n
+	shown := -1.0
 	for _, v := range r.values[from:max((i+1)*len(r.values)/n, from+1)] {
 		if shown < 0 {
 			shown = v
@@ -81,16 +82,19 @@ func (r series) sparkline(width int) line {
 // chart draws r in rows lines, including its title and both axes.
 func (r series) chart(width, rows int) []line {
 	r.values = append(slices.Repeat([]float64{-1}, max(minChartSteps-len(r.values), 0)), r.values...)
-	top, bottom := dim.of(r.number(r.high)+r.unit), dim.of(r.number(r.low)+r.unit)
+	top := dim.of(r.number(r.high) + r.unit)
+	bottom := dim.of(r.number(r.low) + r.unit)
 	margin := top.width() + 1
-	columns, height := width-margin-2, rows-3
+	columns := width - margin - 2
+	height := rows - 3
 	eighths := make([]int, columns)
 	for i := range eighths {
 		if h := r.height(i, columns); h >= 0 {
 			eighths[i] = max(int(math.Round(h*float64(8*height))), 1)
 		}
 	}
-	lines, blocks := []line{dim.of(" " + r.title)}, []rune(" ▁▂▃▄▅▆▇█")
+	lines := []line{dim.of(" " + r.title)}
+	blocks := []rune(" ▁▂▃▄▅▆▇█")
 	for y := height - 1; y >= 0; y-- {
 		row := make([]rune, columns)
 		for i, n := range eighths {

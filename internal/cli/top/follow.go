@@ -31,7 +31,8 @@ func follow(ctx context.Context, stream source, screen api.Screen, retryFor time
 		watchdog := time.AfterFunc(maxSilence, cancel)
 		err := stream(attempt, screen, func(v *api.View) {
 			watchdog.Reset(maxSilence)
-			screen, broke = v.Shows(), time.Time{}
+			screen = v.Shows()
+			broke = time.Time{}
 			report(func(s *state) { s.show(v) })
 		})
 		silent := attempt.Err() != nil

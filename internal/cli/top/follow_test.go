@@ -28,10 +28,14 @@ func TestFollowReconnectsAndGivesUp(t *testing.T) {
 		"vs":     {ErrGone, true, pool},
 	} {
 		clocktest.Run(t, func(t *testing.T) {
-			s, n, lost, began := showing(sample(3), 80, 24), 0, false, time.Now()
+			s := showing(sample(3), 80, 24)
+			n := 0
+			lost := false
+			began := time.Now()
 			var asked api.Screen
 			err := follow(t.Context(), func(ctx context.Context, screen api.Screen, f func(*api.View)) error {
-				asked, n = screen, min(n+1, len(script))
+				asked = screen
+				n = min(n+1, len(script))
 				switch script[n-1] {
 				case 'v':
 					f(sample(3))

@@ -47,9 +47,13 @@ func sample(nodes int) *api.View {
 		v.Nodes = append(v.Nodes, api.ViewNode{ID: id(i), Address: fmt.Sprintf("10.0.%d.%d:8080", i/200, 11+i%200), Zone: "a", Weight: 1, State: api.StateHealthy,
 			Since: now.AddDate(0, 0, -3), Figures: api.Figures{Rate: float64(600 + i*53%200), Warm: 66 + i*37%50, P50: 2.2, P99: float64(30 + i*7%10), InFlight: 14}})
 	}
-	v.Nodes[0].MovedHere, v.Nodes[2].MovedHere = 34, 50
+	v.Nodes[0].MovedHere = 34
+	v.Nodes[2].MovedHere = 50
 	failed := &v.Nodes[1]
-	failed.State, failed.Reason, failed.Since, failed.Figures = api.StateUnhealthy, "connection refused", now.Add(-7*time.Second), api.Figures{Left: 84}
+	failed.State = api.StateUnhealthy
+	failed.Reason = "connection refused"
+	failed.Since = now.Add(-7 * time.Second)
+	failed.Figures = api.Figures{Left: 84}
 	for i, key := range []string{"acme/billing", "acme/report", "東京/検索", "\x1b[2J\u202eevil", "#3fa9c1", "hooli/search"} {
 		v.Keys = append(v.Keys, api.BusyKey{Key: key, Masked: i == 4, Pinned: i == 0, Homes: []core.NodeID{id(i + 2), id(i + 3)}, Rate: 310 / float64(i+1), Busy: 0.04 / float64(i+1)})
 	}
@@ -96,14 +100,16 @@ func drawn(t *testing.T, s *state, colour bool) string {
 	(&terminal{Screen: screen, colour: colour}).draw(s.frame())
 	all := ""
 	for y := range s.height {
-		row, was := "", ""
+		row := ""
+		was := ""
 		for x := 0; x < s.width; {
 			char, look, width := screen.Get(x, y)
 			fg, _, attrs := look.Decompose()
 			now := when(fg.Valid(), fmt.Sprintf(";3%d", fg-tcell.ColorBlack)) + when(attrs&tcell.AttrDim != 0, ";2") +
 				when(colour, when(attrs&tcell.AttrBold != 0, ";1")+when(attrs&tcell.AttrReverse != 0, ";7"))
 			row += when(now != was, "\x1b[0"+now+"m") + char
-			x, was = x+width, now
+			x = x + width
+			was = now
 		}
 		all += strings.TrimRight(row, " ") + when(was != "", "\x1b[0m") + "\n"
 	}
@@ -184,14 +190,22 @@ func FuzzScreen(f *testing.F) {
 		}
 	}
 	f.Fuzz(func(t *testing.T, untrusted, keys string, width, height, screen uint8) {
-		v, id := sample(30), core.NodeID(untrusted)
-		v.Cluster, v.Scope, v.Origin, v.Pool = untrusted, untrusted, untrusted, core.PoolID(untrusted)
+		v := sample(30)
+		id := core.NodeID(untrusted)
+		v.Cluster = untrusted
+		v.Scope = untrusted
+		v.Origin = untrusted
+		v.Pool = core.PoolID(untrusted)
 		v.Headline = api.Headline{Text: untrusted, Short: untrusted}
 		p := core.Problem{Code: untrusted, Severity: api.LevelError, Subject: core.Subject{Kind: untrusted, Name: untrusted}, Text: untrusted, Fix: untrusted, Details: []string{untrusted}}
-		v.Problems, v.ProblemCount = []core.Problem{p, p}, 2
+		v.Problems = []core.Problem{p, p}
+		v.ProblemCount = 2
 		v.Nodes[1] = api.ViewNode{ID: id, Address: untrusted, Zone: untrusted, State: untrusted, Reason: untrusted, Agent: untrusted}
 		v.Keys[0] = api.BusyKey{Key: untrusted, Homes: []core.NodeID{id, id}}
-		v.Moves[0].Text, v.Moves[0].To[0].Node, v.Events[0].Text, v.Balancers[0].Text = untrusted, id, untrusted, untrusted
+		v.Moves[0].Text = untrusted
+		v.Moves[0].To[0].Node = id
+		v.Events[0].Text = untrusted
+		v.Balancers[0].Text = untrusted
 		if untrusted == "" {
 			v = &api.View{}
 		}

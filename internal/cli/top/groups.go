@@ -10,7 +10,8 @@ import (
 // groupTotals renders the connections and groups of a pool, and the progress of its rebalance and
 // drains.
 func (s *state) groupTotals() []line {
-	g, t := s.view.Groups, s.view.Totals
+	g := s.view.Groups
+	t := s.view.Totals
 	row := func(n int, one, many string, rest ...line) line {
 		unit := many
 		if n == 1 {
@@ -47,7 +48,8 @@ func (s *state) groupTotals() []line {
 
 // shareBar draws a node's connections against its share.
 func shareBar(f api.Figures, most, width int) line {
-	open, share := cells(f.Open, most, width), cells(f.Share, most, width)
+	open := cells(f.Open, most, width)
+	share := cells(f.Share, most, width)
 	return join(accent.repeat(signHome, min(open, share)), warn.repeat(signMoved, open-share), dim.repeat(signLeft, share-open))
 }
 
@@ -71,7 +73,8 @@ func (s *state) shareColumns(width int) nodeColumns {
 			when(wide || s.order == byRate, rate.right(8)), when(wide || s.order == byErrors, errors.right(9)), when(s.order == byLatency, p99.right(8)))
 	}
 	barWidth := width - openWidth - figures(nil, nil, nil, nil, nil, nil).width()
-	open, hasBar := s.heading("CONNECTIONS", byWarm).left(barWidth+openWidth), barWidth >= 5
+	open := s.heading("CONNECTIONS", byWarm).left(barWidth + openWidth)
+	hasBar := barWidth >= 5
 	if !hasBar {
 		open = s.heading("CONNS", byWarm).right(barWidth + openWidth)
 	}
@@ -90,9 +93,11 @@ func (s *state) shareColumns(width int) nodeColumns {
 func (s *state) groupList(width, rows int) []line {
 	const countWidth, splitWidth = 8, 7
 	groups := s.view.Groups.Largest
-	most, nameWidth := 0, len("LARGEST GROUPS ↑↓")
+	most := 0
+	nameWidth := len("LARGEST GROUPS ↑↓")
 	for _, g := range groups {
-		most, nameWidth = max(most, g.Connections), max(nameWidth, plain.of(g.Name).width())
+		most = max(most, g.Connections)
+		nameWidth = max(nameWidth, plain.of(g.Name).width())
 	}
 	nodeWidth := s.nameWidth(width / 4)
 	room := width - nodeWidth - countWidth - splitWidth - 3

@@ -97,7 +97,7 @@ func (s *state) press(key rune) call {
 		s.refuseChange()
 	case s.onOverview():
 		s.pressOnOverview(key)
-	case key == 'o' || key == keyEscape && !(s.onPool() && (s.onlyProblems || s.inKeys)):
+	case key == 'o' || (key == keyEscape && !(s.onPool() && (s.onlyProblems || s.inKeys))):
 		s.screen = api.Screen{Overview: true}
 	case s.onPool():
 		return s.pressOnPool(key)
@@ -118,7 +118,8 @@ func (s *state) pressOnPool(key rune) call {
 			s.arrange()
 		}
 	case 's':
-		s.order, s.node = (s.order+1)%orders, when(s.node.chosen, s.node)
+		s.order = (s.order + 1) % orders
+		s.node = when(s.node.chosen, s.node)
 		name := s.order.String()
 		if s.view.Groups != nil && s.order == byWarm {
 			name = "connections"
@@ -126,8 +127,10 @@ func (s *state) pressOnPool(key rune) call {
 		s.arrange()
 		s.setNotice(plain.of("Sorted by " + name + "." + when(s.node.row > 0, " g goes to the top.")))
 	case 'f', keyEscape:
-		s.onlyProblems, s.inKeys = key == 'f' && !s.onlyProblems, false
-		if s.arrange(); !s.node.listed {
+		s.onlyProblems = key == 'f' && !s.onlyProblems
+		s.inKeys = false
+		s.arrange()
+		if !s.node.listed {
 			s.node = cursor{}
 			s.arrange()
 		}

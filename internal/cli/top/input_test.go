@@ -103,7 +103,8 @@ func TestKeyPressesSendChanges(t *testing.T) {
 		"pq東\b\ny":      `PUT pins{"key":"q","nodes":["node-02"]}`,
 		"\t↓p↓\t↑\t\ny": `PUT pins{"key":"acme/report","nodes":["node-02","node-01"]}`,
 	} {
-		b, s := newBalancer(t), showing(sample(12), 80, 24)
+		b := newBalancer(t)
+		s := showing(sample(12), 80, 24)
 		s.readOnly = true
 		if got := b.use(s, keys) + b.use(showing(sample(12), 20, 4), keys); got != "" {
 			t.Errorf("keys %q made the changes %s when read-only or in a tiny window, want none", keys, got)
@@ -115,7 +116,8 @@ func TestKeyPressesSendChanges(t *testing.T) {
 }
 
 func TestConfirmationIsIgnoredBeforeItsPreview(t *testing.T) {
-	b, s := newBalancer(t), showing(sample(3), 80, 24)
+	b := newBalancer(t)
+	s := showing(sample(3), 80, 24)
 	late := typeIn(s, "d")
 	own := typeIn(s, "n↓d")
 	b.answer(s, late)
@@ -129,7 +131,8 @@ func TestConfirmationIsIgnoredBeforeItsPreview(t *testing.T) {
 }
 
 func TestStalePreviewIsRefetched(t *testing.T) {
-	b, s := newBalancer(t), showing(sample(3), 80, 24)
+	b := newBalancer(t)
+	s := showing(sample(3), 80, 24)
 	b.use(s, "d")
 	others := b.use(showing(sample(3), 80, 24), "uy")
 	if got := b.use(s, "→\n"); got != others {
@@ -142,7 +145,8 @@ func TestStalePreviewIsRefetched(t *testing.T) {
 }
 
 func TestFailuresAreShown(t *testing.T) {
-	b, s := newBalancer(t), showing(sample(3), 80, 24)
+	b := newBalancer(t)
+	s := showing(sample(3), 80, 24)
 	b.use(s, "/refused\n")
 	shows(t, s, "no such thing")
 	b.use(s, "u")
@@ -173,7 +177,8 @@ func TestTheSelectionSticksToItsNode(t *testing.T) {
 
 func TestListStaysAtTheTopWithoutInput(t *testing.T) {
 	v := sample(1000)
-	v.Nodes[1].State, v.Nodes[500].State = api.StateHealthy, api.StateUnhealthy
+	v.Nodes[1].State = api.StateHealthy
+	v.Nodes[500].State = api.StateUnhealthy
 	s := showing(v, 80, 24)
 	s.show(sample(1000))
 	shows(t, s, " node-02    unhealthy")

@@ -60,7 +60,7 @@ func (l *itemList) arrange(all []api.Item) {
 	words := strings.Fields(strings.ToLower(l.filter))
 	l.items = slices.DeleteFunc(slices.Clone(all), func(item api.Item) bool {
 		text := strings.ToLower(item.Kind + " " + item.Name + " " + item.State + " " + item.Detail)
-		return l.onlyProblems && marker(item.Level) == "" || slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(text, w) })
+		return (l.onlyProblems && marker(item.Level) == "") || slices.ContainsFunc(words, func(w string) bool { return !strings.Contains(text, w) })
 	})
 	slices.SortStableFunc(l.items, l.order.compare)
 	if !l.cursor.chosen { // stay at the worst problem, or at the name that was typed
@@ -104,13 +104,17 @@ func (s *state) pressOnOverview(key rune) {
 		l.typing = true
 		s.setFilter("")
 	case keyEscape:
-		l.typing, l.filter, l.onlyProblems = false, "", false
+		l.typing = false
+		l.filter = ""
+		l.onlyProblems = false
 		s.arrange()
 	case 'f':
-		l.onlyProblems, l.cursor = !l.onlyProblems, cursor{}
+		l.onlyProblems = !l.onlyProblems
+		l.cursor = cursor{}
 		s.arrange()
 	case 's':
-		l.order, l.cursor = (l.order+1)%itemOrders, cursor{}
+		l.order = (l.order + 1) % itemOrders
+		l.cursor = cursor{}
 		s.arrange()
 		s.setNotice(plain.of("Sorted by " + l.order.String() + ", after the problems."))
 	case keyTab:
@@ -137,7 +141,8 @@ func (s *state) pressInFilter(key rune) {
 
 func (s *state) setFilter(text string) {
 	if s.accepts(text) {
-		s.list.filter, s.list.cursor = text, cursor{}
+		s.list.filter = text
+		s.list.cursor = cursor{}
 		s.arrange()
 	}
 }

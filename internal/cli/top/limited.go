@@ -5,7 +5,8 @@ import "roost/internal/format/human"
 // limited renders the keys and clients that are over a rate limit. The live screen has room for only
 // the first few.
 func (s *state) limited() (lines []line) {
-	all, rows := s.view.Limited, when(s.isTall(), 1+when(s.height >= 2*tallFrom, 2))
+	all := s.view.Limited
+	rows := when(s.isTall(), 1+when(s.height >= 2*tallFrom, 2))
 	if s.height == unlimited {
 		rows = len(all)
 	}

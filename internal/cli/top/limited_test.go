@@ -15,7 +15,7 @@ func TestLimitedKeysFitTheWindowAndAreAllPrinted(t *testing.T) {
 		}
 		for height, want := range map[int]int{12: 0, 24: 1, 40: 3} {
 			got := text(showing(v, 100, height))
-			if strings.Count(got, "is over 100/s") != want || want > 0 && !strings.Contains(got, fmt.Sprintf("and %d more", 5-want)) || strings.Contains(got, "\x1b[2J") {
+			if strings.Count(got, "is over 100/s") != want || (want > 0 && !strings.Contains(got, fmt.Sprintf("and %d more", 5-want))) || strings.Contains(got, "\x1b[2J") {
 				t.Errorf("window of %d rows: want %d limited keys, escaped, and a count of the rest if any is shown; got:\n%s", height, want, got)
 			}
 		}

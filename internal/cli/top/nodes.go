@@ -44,7 +44,8 @@ func cells(n, most, width int) int {
 }
 
 func bar(f api.Figures, most, width int) line {
-	moved, left := cells(f.MovedHere, most, width), cells(f.Left, most, width)
+	moved := cells(f.MovedHere, most, width)
+	left := cells(f.Left, most, width)
 	home := max(cells(f.Warm, most, width)-moved, when(f.Warm > f.MovedHere, 1))
 	l, _ := join(accent.repeat(signHome, min(home, width-moved-left)), warn.repeat(signMoved, moved), bad.repeat(signLeft, left)).split(width)
 	return l
@@ -67,9 +68,11 @@ func (s *state) heading(text string, o order) line { return dim.of(text + when(s
 
 // warmColumns shows each node's warm keys and requests in width columns.
 func (s *state) warmColumns(width int) nodeColumns {
-	most, connections := 0, false
+	most := 0
+	connections := false
 	for _, n := range s.view.Nodes {
-		most, connections = max(most, n.Warm+n.Left), connections || n.Connections > 0
+		most = max(most, n.Warm+n.Left)
+		connections = connections || n.Connections > 0
 	}
 	warmWidth := max(len(s.keys(most)), 5) + 1
 	figures := func(rate, conns, errors, p99 line) line {
@@ -80,7 +83,8 @@ func (s *state) warmColumns(width int) nodeColumns {
 		return joinFitting(width-warmWidth, columns...)
 	}
 	barWidth := width - warmWidth - figures(nil, nil, nil, nil).width()
-	warm, hasBar := s.heading("WARM KEYS", byWarm).left(barWidth+warmWidth), barWidth >= 5
+	warm := s.heading("WARM KEYS", byWarm).left(barWidth + warmWidth)
+	hasBar := barWidth >= 5
 	if !hasBar {
 		warm = s.heading("KEYS", byWarm).right(barWidth + warmWidth)
 	}
@@ -106,7 +110,8 @@ func (s *state) agentWidth(limit int) (width int) {
 
 // nodeList renders a header, the nodes and a summary of hidden nodes, in at most rows lines.
 func (s *state) nodeList(width, rows int) []line {
-	nameWidth, agentWidth := s.nameWidth(width*3/10), s.agentWidth((width-20)/5)
+	nameWidth := s.nameWidth(width * 3 / 10)
+	agentWidth := s.agentWidth((width - 20) / 5)
 	describe := s.warmColumns
 	if s.view.Groups != nil {
 		describe = s.shareColumns

@@ -23,7 +23,8 @@ func isOlder(v *api.View) bool { return v.Screen == "" }
 // with every connection, since top keeps running during an upgrade or a rollback.
 func anyRelease(c *client.Client) source {
 	return func(ctx context.Context, screen api.Screen, f func(*api.View)) error {
-		older, onlyNewer := &olderBalancer{client: c}, screen.Overview || screen.Service != ""
+		older := &olderBalancer{client: c}
+		onlyNewer := screen.Overview || screen.Service != ""
 		complete := func(v *api.View) {
 			if isOlder(v) {
 				older.addProblems(ctx, v)
@@ -54,11 +55,13 @@ func (b *olderBalancer) addProblems(ctx context.Context, v *api.View) {
 		ctx, cancel := context.WithTimeout(ctx, statusEvery)
 		defer cancel()
 		if s, err := b.client.Status(ctx); err == nil { // otherwise keep the last result; the stream reports an outage
-			b.pools, b.problems = s.Pools, problems.Find(s, &problems.Traffic{}, v.Time)
+			b.pools = s.Pools
+			b.problems = problems.Find(s, &problems.Traffic{}, v.Time)
 		}
 		b.fetched = time.Now()
 	}
-	v.Problems, v.ProblemCount = b.problems, len(b.problems)
+	v.Problems = b.problems
+	v.ProblemCount = len(b.problems)
 	if len(b.problems) > 0 {
 		v.Headline = api.Headline{Level: b.problems[0].Severity, Text: b.problems[0].Text}
 	}
@@ -87,7 +90,10 @@ func (b *olderBalancer) overview(pool *api.View) *api.View {
 	}
 	for _, p := range pool.Pools {
 		item := items[string(p.ID)]
-		item.Kind, item.Name, item.Pool, item.State = api.KindPool, string(p.ID), p.ID, nodes[p.ID]
+		item.Kind = api.KindPool
+		item.Name = string(p.ID)
+		item.Pool = p.ID
+		item.State = nodes[p.ID]
 		v.Items = append(v.Items, item)
 	}
 	return v

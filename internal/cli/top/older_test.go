@@ -17,7 +17,10 @@ import (
 // nodes. If strict is set, it rejects the parameters of later releases instead of ignoring them.
 func olderRelease(t *testing.T, strict bool) *client.Client {
 	v := sample(3)
-	v.Screen, v.Start, v.Problems, v.ProblemCount = "", "", nil, 0
+	v.Screen = ""
+	v.Start = ""
+	v.Problems = nil
+	v.ProblemCount = 0
 	v.Headline = api.Headline{Level: api.LevelInfo, Text: "All 3 nodes are healthy."}
 	view, err := json.Marshal(v)
 	if err != nil {

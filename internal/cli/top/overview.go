@@ -11,7 +11,8 @@ import (
 
 // overviewTotals renders the traffic of all listeners, and the number of items of each kind.
 func (s *state) overviewTotals() []line {
-	t, counts := s.view.Totals, map[string]int{}
+	t := s.view.Totals
+	counts := map[string]int{}
 	for _, item := range s.view.Items {
 		counts[item.Kind]++
 	}
@@ -52,8 +53,10 @@ type itemColumns struct{ kind, name, state, detail, bar, rate, errors, connectio
 func (s *state) itemColumns(width int) itemColumns {
 	c := itemColumns{kind: len("KIND"), name: len("NAME"), state: len("STATE"), rate: when(width >= 56, 8), errors: when(width >= 72, 9), connections: when(width >= 72, 7)}
 	for _, item := range s.view.Items {
-		c.kind, c.name = max(c.kind, plain.of(item.Kind).width()), max(c.name, plain.of(item.Name).width())
-		c.state, c.detail = max(c.state, plain.of(item.State).width()), max(c.detail, plain.of(item.Detail).width())
+		c.kind = max(c.kind, plain.of(item.Kind).width())
+		c.name = max(c.name, plain.of(item.Name).width())
+		c.state = max(c.state, plain.of(item.State).width())
+		c.detail = max(c.detail, plain.of(item.Detail).width())
 	}
 	c.kind = min(c.kind, width/6)
 	room := width - c.kind - c.rate - c.errors - c.connections - 7
@@ -90,7 +93,8 @@ func (s *state) itemWindow(width, rows int) []line {
 // itemTable renders a header and a range of the list. If spaced is set, an empty line follows the
 // items with problems and each kind.
 func (s *state) itemTable(c itemColumns, from, to int, spaced bool) []line {
-	l, most := &s.list, 0.0
+	l := &s.list
+	most := 0.0
 	for _, item := range s.view.Items {
 		most = max(most, item.Rate)
 	}

@@ -51,7 +51,8 @@ func (s *state) nodeDetails(id core.NodeID) []line {
 	head := []line{nil, dim.of("Busiest keys here")}
 	for _, k := range s.view.Keys {
 		if len(k.Homes) > 0 && k.Homes[0] == id {
-			lines, head = append(append(lines, head...), join(plain.of(keyRate(k)+"/s").right(10), gap(2), plain.of(short(k.Key)))), nil
+			lines = append(append(lines, head...), join(plain.of(keyRate(k)+"/s").right(10), gap(2), plain.of(short(k.Key))))
+			head = nil
 		}
 	}
 	return lines

@@ -39,7 +39,8 @@ func (p *picker) matches() []choice {
 	for _, c := range p.choices {
 		switch {
 		case c.name == p.text:
-			exact, typed = append(exact, c), when(!c.isKey, typed)
+			exact = append(exact, c)
+			typed = when(!c.isKey, typed)
 		case !strings.Contains(strings.ToLower(c.name+" "+c.also), lower):
 		case c.isKey:
 			keys = append(keys, c)
@@ -54,7 +55,8 @@ func (p *picker) matches() []choice {
 
 func (p *picker) setText(s *state, text string) {
 	if s.accepts(text) {
-		p.text, p.row = text, 0
+		p.text = text
+		p.row = 0
 	}
 }
 
@@ -94,7 +96,8 @@ func (p *picker) draw(s *state) []line {
 	lines := []line{bold.of(p.title), join(accent.of(": "), plain.of(p.text).last(width-3), accent.of("_"))}
 	from, to := window(p.row, len(matches), p.rows(s))
 	for i := from; i < to; i++ {
-		c, note := matches[i], dim.of(matches[i].note)
+		c := matches[i]
+		note := dim.of(matches[i].note)
 		if place := slices.Index(p.marked, c); place >= 0 {
 			note = accent.of("home " + strconv.Itoa(place+1))
 		}
@@ -129,7 +132,8 @@ func (s *state) finder() *picker {
 			if c[0].isKey {
 				return s.explain(c[0].name)
 			}
-			s.node, s.inKeys = cursor{id: c[0].name, chosen: true}, false
+			s.node = cursor{id: c[0].name, chosen: true}
+			s.inKeys = false
 			s.onlyProblems = s.onlyProblems && slices.Contains(s.nodeIDs(), s.node.id)
 			s.arrange()
 			return nil

@@ -25,8 +25,11 @@ func (s *state) poolTotals() []line {
 
 // requestTotals renders the share that came home and the request rate, each with a sparkline.
 func (s *state) requestTotals() []line {
-	t, home, rate := s.view.Totals, s.cameHomeSeries(), s.rateSeries()
-	share, reasons := noFigure, []line{dim.of("  no repeated keys")}
+	t := s.view.Totals
+	home := s.cameHomeSeries()
+	rate := s.rateSeries()
+	share := noFigure
+	reasons := []line{dim.of("  no repeated keys")}
 	if c := t.CameHome; c != nil {
 		lowest := c.Share
 		for _, v := range home.values {
@@ -94,7 +97,8 @@ func (s *state) poolBody() []line {
 		return stack(rows, s.nodeList(s.width-1, nodeRows), s.keyList(s.width-1, keyRows), s.events(s.width-1), s.balancers())
 	}
 	left, right := s.columnWidths()
-	events, bottom := s.events(right), []line(nil)
+	events := s.events(right)
+	bottom := []line(nil)
 	if height := chartRows - 2; height > 0 && s.view.Groups != nil {
 		events, bottom = nil, beside(left, s.rateSeries().chart(left, height), stack(height, nil, events))
 	} else if height > 0 {
@@ -116,9 +120,11 @@ func (s *state) selection() []line {
 }
 
 func (s *state) poolHints() []line {
-	changes, other := nodeHints(), "keys"
+	changes := nodeHints()
+	other := "keys"
 	if s.inKeys {
-		changes, other = keyHints(), "nodes"
+		changes = keyHints()
+		other = "nodes"
 	} else if s.view.Groups != nil {
 		other = "groups"
 	}

@@ -19,7 +19,8 @@ const unlimited = math.MaxInt32
 func Print(w io.Writer, v *api.View) error {
 	s := &state{width: 100, height: unlimited, zone: time.Local}
 	s.show(v)
-	s.node.listed, s.list.cursor.listed = false, false
+	s.node.listed = false
+	s.list.cursor.listed = false
 	s.width = max(s.width, s.nameWidth(64)*10/3+1, s.agentWidth(64)*5+20)
 	var parts [][]line
 	switch {

@@ -12,9 +12,11 @@ import (
 // banner renders the headline, which states the first problem, and as many of the other problems as
 // fit in a fifth of the window. It adds what to do if there is room for that too.
 func (s *state) banner() []line {
-	h, all := s.view.Headline, s.view.Problems
+	h := s.view.Headline
+	all := s.view.Problems
 	if s.lost {
-		h, all = api.Headline{Level: api.LevelError, Text: "The balancer is not responding; retrying. These figures are stale.", Short: "The balancer is not responding."}, nil
+		h = api.Headline{Level: api.LevelError, Text: "The balancer is not responding; retrying. These figures are stale.", Short: "The balancer is not responding."}
+		all = nil
 	}
 	if !s.isTall() {
 		return s.headline(h, 1)
@@ -48,7 +50,7 @@ func (s *state) banner() []line {
 // headline renders h in at most rows lines. It falls back to the short form, and then truncates.
 func (s *state) headline(h api.Headline, rows int) []line {
 	lines := sentence(h.Level, h.Text, s.width)
-	if h.Short != "" && (len(lines) > rows || len(lines) > 1 && h.Level == api.LevelInfo) {
+	if h.Short != "" && (len(lines) > rows || (len(lines) > 1 && h.Level == api.LevelInfo)) {
 		lines = sentence(h.Level, h.Short, s.width)
 	}
 	if len(lines) > rows {

@@ -116,7 +116,7 @@ func status(err error) int {
 func (q *question) press(s *state, key rune) call {
 	switch {
 	case q.sent:
-	case key == 'y' || key == 'Y' || key == keyEnter && q.onYes:
+	case key == 'y' || key == 'Y' || (key == keyEnter && q.onYes):
 		q.sent = q.shown != nil
 		if q.sent {
 			return q.apply
@@ -149,9 +149,11 @@ func (q *question) draw(s *state) []line {
 		}
 		return plain.of("  " + label + "  ")
 	}
-	no, yes := "n  keep it", "y  "+q.verb+" it"
+	no := "n  keep it"
+	yes := "y  " + q.verb + " it"
 	if s.width < 48 {
-		no, yes = "n no", "y yes"
+		no = "n no"
+		yes = "y yes"
 	}
 	foot := join(button(no, !q.onYes), gap(1), when(q.shown != nil, button(yes, q.onYes)).left(len(yes)+4))
 	if q.sent {

@@ -50,9 +50,11 @@ func sampleOverview(more int) *api.View {
 // sampleDevices returns the view of a pool with groups, in which b3 is draining.
 func sampleDevices() *api.View {
 	v := troubled(api.ScreenPool)
-	v.Pool, v.Totals.Rate = "fleet", 12
-	v.Problems, v.ProblemCount = []core.Problem{{Code: "groups_split", Severity: api.LevelWarn, Subject: core.Subject{Kind: api.KindPool, Name: "fleet"},
-		Text: "Pool fleet has 1 split group, with 40 connections still to move.", Fix: "This ends by itself."}}, 1
+	v.Pool = "fleet"
+	v.Totals.Rate = 12
+	v.Problems = []core.Problem{{Code: "groups_split", Severity: api.LevelWarn, Subject: core.Subject{Kind: api.KindPool, Name: "fleet"},
+		Text: "Pool fleet has 1 split group, with 40 connections still to move.", Fix: "This ends by itself."}}
+	v.ProblemCount = 1
 	v.Headline = api.Headline{Level: api.LevelWarn, Text: v.Problems[0].Text}
 	v.History = api.History{StepSeconds: 30, Rate: []float64{40, 3, 2, 2, 3, 2, 1, 2, 3, 2, 30, 12}, RateCeiling: 50}
 	for i, f := range []api.Figures{{Open: 450, Share: 400, Groups: 5}, {Open: 330, Share: 400, Groups: 4}, {Open: 120, Groups: 1}, {Open: 300, Share: 400, Groups: 4}} {
@@ -151,9 +153,11 @@ func TestEveryScreenListsAllProblems(t *testing.T) {
 	for _, v := range []*api.View{sampleOverview(0), sample(3), sampleDevices(), sampleService()} {
 		long := all[0]
 		long.Text = strings.Repeat("A very long sentence, ", 20) + "\x1b ends."
-		v.Problems, v.ProblemCount = append([]core.Problem{long}, all[1:]...), 60
+		v.Problems = append([]core.Problem{long}, all[1:]...)
+		v.ProblemCount = 60
 		v.Headline = api.Headline{Level: long.Severity, Text: long.Text, Short: "Short."}
-		s, out := showing(v, 80, 40), printed(t, v)
+		s := showing(v, 80, 40)
+		out := printed(t, v)
 		shows(t, s, "60 problems")
 		typeIn(s, "!")
 		for _, want := range []string{all[1].Text, all[2].Text, all[2].Details[0], all[0].Fix, all[1].Fix, all[1].Code, "And 57 more"} {
@@ -190,7 +194,8 @@ func TestOutputScrolls(t *testing.T) {
 }
 
 func TestKeysActOnTheSelectedGroup(t *testing.T) {
-	b, s := newBalancer(t), showing(sampleDevices(), 80, 24)
+	b := newBalancer(t)
+	s := showing(sampleDevices(), 80, 24)
 	if got := b.use(s, "\t↓p\ny"); !strings.HasSuffix(got, `{"key":"hooli","nodes":["b1"]}`) {
 		t.Errorf("pinning the selected group made the change %q, want a pin of hooli to b1", got)
 	}

@@ -59,7 +59,9 @@ func (c *cursor) follow(ids []string) {
 func (c *cursor) move(ids []string, by int) {
 	if len(ids) > 0 {
 		c.row = min(max(c.row+by, 0), len(ids)-1)
-		c.id, c.listed, c.chosen = ids[c.row], true, by != 0
+		c.id = ids[c.row]
+		c.listed = true
+		c.chosen = by != 0
 	}
 }
 
@@ -105,7 +107,10 @@ func (o order) compare(a, b api.ViewNode) int {
 
 func (s *state) show(v *api.View) {
 	if s.view != nil && s.view.Shows() != v.Shows() {
-		s.node, s.key, s.inKeys, s.outputBack = cursor{}, cursor{}, false, 0
+		s.node = cursor{}
+		s.key = cursor{}
+		s.inKeys = false
+		s.outputBack = 0
 		if _, asking := s.dialog.(*question); !asking { // a question stores its own pool, so it can stay open
 			s.dialog = nil
 		}
@@ -113,7 +118,9 @@ func (s *state) show(v *api.View) {
 	if v.Time.Sub(s.noticeAt) > noticeFor {
 		s.notice = nil
 	}
-	s.view, s.screen, s.lost = v, v.Shows(), false
+	s.view = v
+	s.screen = v.Shows()
+	s.lost = false
 	s.arrange()
 }
 
@@ -132,11 +139,15 @@ func (s *state) arrange() {
 	// Problems are at the top of the list, so scroll down only to follow a node that the user
 	// chose.
 	if rows, _ := s.listRows(); !s.node.chosen && len(s.nodes) > rows-2 && s.node.row > max(rows-3, 0)*2/3 {
-		s.node.row, s.node.listed = 0, false
+		s.node.row = 0
+		s.node.listed = false
 	}
 }
 
-func (s *state) setNotice(l line) { s.notice, s.noticeAt = l, s.view.Time }
+func (s *state) setNotice(l line) {
+	s.notice = l
+	s.noticeAt = s.view.Time
+}
 
 func (s *state) nodeIDs() (ids []string) {
 	for _, n := range s.nodes {

@@ -164,7 +164,8 @@ func (l line) wrap(n int) (lines []line) {
 		} else if i := strings.LastIndexByte(end.text, ' '); i > 0 {
 			end.text, tail[0].text = end.text[:i], end.text[i+1:]+tail[0].text
 		}
-		lines, l = append(lines, head), tail
+		lines = append(lines, head)
+		l = tail
 	}
 }
 

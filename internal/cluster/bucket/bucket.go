@@ -57,7 +57,7 @@ type Object struct {
 // ~/.aws, or from the role of the pod, container or machine.
 func New(at core.BucketObject) (*Object, error) {
 	endpoint, err := url.Parse(cmp.Or(at.Endpoint, os.Getenv("AWS_ENDPOINT_URL_S3"), os.Getenv("AWS_ENDPOINT_URL"), "https://s3.amazonaws.com"))
-	if err != nil || endpoint.Scheme != "http" && endpoint.Scheme != "https" || len(endpoint.Path) > 1 {
+	if err != nil || (endpoint.Scheme != "http" && endpoint.Scheme != "https") || len(endpoint.Path) > 1 {
 		return nil, fmt.Errorf("%s: the endpoint ($AWS_ENDPOINT_URL_S3 or $AWS_ENDPOINT_URL) must have the form https://host:port", at)
 	}
 	transport := &http.Transport{Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, DisableCompression: true, TLSHandshakeTimeout: callTimeout}
@@ -66,7 +66,8 @@ func New(at core.BucketObject) (*Object, error) {
 	o := &Object{at: at, options: options}
 	client, err := minio.NewCore(endpoint.Host, &options)
 	if err == nil && at.Region == "" && environmentRegion() != "" {
-		o.anyRegion, options.Region = client, environmentRegion()
+		o.anyRegion = client
+		options.Region = environmentRegion()
 		client, err = minio.NewCore(endpoint.Host, &options)
 	}
 	if err != nil {
@@ -178,7 +179,8 @@ func (o *Object) put(ctx context.Context, body []byte, options minio.PutObjectOp
 		return errTooLarge
 	}
 	options.DisableContentSha256 = true // sign the body as a whole, not in chunks
-	short, long := md5.Sum(body), sha256.Sum256(body)
+	short := md5.Sum(body)
+	long := sha256.Sum256(body)
 	// A Buffer can't seek, so minio does not retry the write. To retry, v7.4.1 rewinds a body that
 	// net/http may still be reading.
 	_, err := o.client.Load().PutObject(ctx, o.at.Bucket, o.at.Key, bytes.NewBuffer(body), int64(len(body)),

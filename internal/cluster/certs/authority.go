@@ -200,7 +200,8 @@ func (m *Manager) dropAccount(url string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.account != nil && m.account.URL == url {
-		m.account, m.droppedAccount = nil, m.account
+		m.droppedAccount = m.account
+		m.account = nil
 	}
 }
 
@@ -209,7 +210,8 @@ func (m *Manager) restoreAccount(directory string) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if a := m.droppedAccount; m.account == nil && a != nil && a.Directory == directory {
-		m.account, m.droppedAccount = a, nil
+		m.account = a
+		m.droppedAccount = nil
 	}
 }
 

@@ -92,7 +92,9 @@ type Manager struct {
 // New returns a Manager without any names.
 func New(o Options) *Manager {
 	m := &Manager{o: o, notShared: map[core.MemberID]bool{}, peerVersions: map[core.MemberID]string{}, unsaved: map[string][]byte{}}
-	m.wake.orders, m.wake.peers, m.wake.info = make(chan struct{}, 1), make(chan struct{}, 1), make(chan struct{}, 1)
+	m.wake.orders = make(chan struct{}, 1)
+	m.wake.peers = make(chan struct{}, 1)
+	m.wake.info = make(chan struct{}, 1)
 	m.wake.saves = make(chan struct{}, 1)
 	return m
 }
@@ -172,7 +174,8 @@ func signal(c chan struct{}) {
 func (m *Manager) Renew(ctx context.Context, name string) error {
 	m.mu.Lock()
 	_, wanted := m.settings.Wants[name]
-	r, target := m.records[name], m.target
+	r := m.records[name]
+	target := m.target
 	if wanted {
 		m.busy = nil
 	}

@@ -109,7 +109,8 @@ func (b *balancer) due() int {
 
 func TestRestartOrdersNothingAndReplacesOnlyADamagedFile(t *testing.T) {
 	t.Parallel()
-	a, dir := acmetest.Start(t, acmetest.Options{}), filepath.Join(t.TempDir(), "certificates")
+	a := acmetest.Start(t, acmetest.Options{})
+	dir := filepath.Join(t.TempDir(), "certificates")
 	b, first := obtain(t, a, dir)
 	b.stop()
 	files, _ := os.ReadDir(dir)
@@ -134,7 +135,8 @@ func TestRestartOrdersNothingAndReplacesOnlyADamagedFile(t *testing.T) {
 
 func TestOutageKeepsTheCertificateAndTheBackoffSurvivesARestart(t *testing.T) {
 	t.Parallel()
-	a, dir := acmetest.Start(t, acmetest.Options{}), t.TempDir()
+	a := acmetest.Start(t, acmetest.Options{})
+	dir := t.TempDir()
 	b, first := obtain(t, a, dir)
 	a.Down.Store(true)
 	b.Renew(t.Context(), name)
@@ -156,7 +158,8 @@ func TestOutageKeepsTheCertificateAndTheBackoffSurvivesARestart(t *testing.T) {
 
 func TestRenewalInformationMovesTheRenewal(t *testing.T) {
 	t.Parallel()
-	a, dir := acmetest.Start(t, acmetest.Options{}), t.TempDir()
+	a := acmetest.Start(t, acmetest.Options{})
+	dir := t.TempDir()
 	b, first := obtain(t, a, dir)
 	b.stop()
 	start := time.Now().Add(48 * time.Hour).Truncate(time.Second)
@@ -221,7 +224,8 @@ func TestPeersShareCertificatesOnlyWithTheSameKey(t *testing.T) {
 
 func TestHourlyLimitSurvivesARestart(t *testing.T) {
 	t.Parallel()
-	a, dir := acmetest.Start(t, acmetest.Options{AccountID: "id", AccountKey: bytes.Repeat([]byte{1}, 32)}), t.TempDir()
+	a := acmetest.Start(t, acmetest.Options{AccountID: "id", AccountKey: bytes.Repeat([]byte{1}, 32)})
+	dir := t.TempDir()
 	s := settingsFor(a, "k", name, "x.test", "y.test")
 	s.ACME.MaxOrders, s.ACME.AccountID, s.ACME.AccountKey = 1, "id", bytes.Repeat([]byte{1}, 32)
 	for range 2 {
@@ -256,7 +260,8 @@ func TestNothingIsOrderedIfDirectoryIsUnwritable(t *testing.T) {
 
 func TestFailedWritesAreRepeated(t *testing.T) {
 	t.Parallel()
-	a, obstacle := acmetest.Start(t, acmetest.Options{}), filepath.Join(t.TempDir(), "state")
+	a := acmetest.Start(t, acmetest.Options{})
+	obstacle := filepath.Join(t.TempDir(), "state")
 	if err := os.WriteFile(obstacle, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}

@@ -74,7 +74,7 @@ func (c *client) RoundTrip(request *http.Request) (*http.Response, error) {
 		}
 		now := time.Now()
 		c.retryAfter = retryAfter(response.Header, now)
-		if c.retryAfter == 0 || response.StatusCode != http.StatusTooManyRequests && response.StatusCode != http.StatusServiceUnavailable {
+		if c.retryAfter == 0 || (response.StatusCode != http.StatusTooManyRequests && response.StatusCode != http.StatusServiceUnavailable) {
 			return response, nil
 		}
 		problem := readProblem(response)

@@ -45,7 +45,8 @@ func (m *Manager) dropKept(id keptID) {
 // restorable returns the kept certificate that should replace a name's record, or nil. The caller
 // holds mu.
 func (m *Manager) restorable(name string, now time.Time) *renewal.Record {
-	kept, r := m.kept[keptID{name, m.target.Directory}], m.records[name]
+	kept := m.kept[keptID{name, m.target.Directory}]
+	r := m.records[name]
 	if !kept.Fits(m.target) || now.After(kept.NotAfter) || r == nil || r.Directory == kept.Directory {
 		return nil
 	}
@@ -57,7 +58,8 @@ func (m *Manager) restore(ctx context.Context, name string) {
 	m.catchUp(ctx, name)
 	now := time.Now()
 	m.mu.Lock()
-	kept, r := m.restorable(name, now), m.records[name]
+	kept := m.restorable(name, now)
+	r := m.records[name]
 	m.mu.Unlock()
 	if kept == nil {
 		return

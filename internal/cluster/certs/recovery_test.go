@@ -73,7 +73,9 @@ func editing(t *testing.T, edit func(authz map[string]any, challenges []any)) *a
 
 func TestReturningToAnAuthorityRestoresItsCertificateOnAllBalancers(t *testing.T) {
 	t.Parallel()
-	trusted, staging, dir := acmetest.Start(t, acmetest.Options{}), acmetest.Start(t, acmetest.Options{}), t.TempDir()
+	trusted := acmetest.Start(t, acmetest.Options{})
+	staging := acmetest.Start(t, acmetest.Options{})
+	dir := t.TempDir()
 	b, first := obtain(t, trusted, dir)
 	staging.ValidateAt(b.http, "")
 	b.Configure(settingsFor(staging, "k", name))
@@ -101,7 +103,9 @@ func TestReturningToAnAuthorityRestoresItsCertificateOnAllBalancers(t *testing.T
 
 func TestPauseAndHourlyLimitApplyOnlyToTheirAuthority(t *testing.T) {
 	t.Parallel()
-	limited, other, dir := refusing(t, "/order-plz", http.StatusTooManyRequests, "7200", always), acmetest.Start(t, acmetest.Options{}), t.TempDir()
+	limited := refusing(t, "/order-plz", http.StatusTooManyRequests, "7200", always)
+	other := acmetest.Start(t, acmetest.Options{})
+	dir := t.TempDir()
 	start := func(a *acmetest.Authority) *balancer {
 		s := settingsFor(a, "k", name)
 		s.ACME.MaxOrders = 1
@@ -182,7 +186,8 @@ func TestBusyAuthorityPausesTheOrdersOfAllNames(t *testing.T) {
 
 func TestAttemptsThatPlaceNoOrderAreNotCounted(t *testing.T) {
 	t.Parallel()
-	a, dir := acmetest.Start(t, acmetest.Options{}), t.TempDir()
+	a := acmetest.Start(t, acmetest.Options{})
+	dir := t.TempDir()
 	a.Down.Store(true)
 	s := settingsFor(a, "k", name, "x.test")
 	s.ACME.MaxOrders = 1
@@ -199,7 +204,8 @@ func TestAttemptsThatPlaceNoOrderAreNotCounted(t *testing.T) {
 
 func TestRestartSkipsTheBackoffOnlyWithChangedSettings(t *testing.T) {
 	t.Parallel()
-	a, dir := acmetest.Start(t, acmetest.Options{}), t.TempDir()
+	a := acmetest.Start(t, acmetest.Options{})
+	dir := t.TempDir()
 	b := newBalancer(t, dir, settingsFor(a, "k", name)).run(t, true) // the validation reaches no listener
 	b.awaitFailure(t)
 	b.stop()
@@ -248,7 +254,8 @@ func TestOnlyOfferedChallengesAreChosen(t *testing.T) {
 
 func TestChangedKeyTypeIsOrderedOnce(t *testing.T) {
 	t.Parallel()
-	a, dir := acmetest.Start(t, acmetest.Options{}), t.TempDir()
+	a := acmetest.Start(t, acmetest.Options{})
+	dir := t.TempDir()
 	b, first := obtain(t, a, dir)
 	s := settingsFor(a, "k", name)
 	s.ACME.KeyType = "rsa"
@@ -264,10 +271,12 @@ func TestChangedKeyTypeIsOrderedOnce(t *testing.T) {
 
 func TestBackoffAndOrdersOfTheLastReleaseStayInForce(t *testing.T) {
 	t.Parallel()
-	a, dir := acmetest.Start(t, acmetest.Options{}), t.TempDir()
+	a := acmetest.Start(t, acmetest.Options{})
+	dir := t.TempDir()
 	b, _ := obtain(t, a, dir) // registers the account
 	b.stop()
-	now, retry := time.Now().Format(time.RFC3339), time.Now().Add(time.Hour).Truncate(time.Second)
+	now := time.Now().Format(time.RFC3339)
+	retry := time.Now().Add(time.Hour).Truncate(time.Second)
 	for file, text := range map[string]string{
 		"x.test.pem": `# {"name":"x.test","updated":"` + now + `","attempts":5,"retry_at":"` + retry.Format(time.RFC3339) + `","error":"no"}` + "\n",
 		ordersFile:   `[{"at":"` + now + `"}]`,

@@ -50,7 +50,8 @@ func (m *Manager) dueInfo(checks map[string]infoCheck) (due []*renewal.Record, n
 			delete(checks, name)
 		}
 	}
-	now, next := time.Now(), maxSleep
+	now := time.Now()
+	next = maxSleep
 	for name := range m.settings.Wants {
 		switch r, c := m.records[name], checks[name]; {
 		case r == nil || r.Directory != m.settings.ACME.Directory || now.After(r.NotAfter):
@@ -82,7 +83,8 @@ func (m *Manager) askRenewalInfo(ctx context.Context, due []*renewal.Record, che
 			info, err = client.GetRenewalInfo(limited, cert.Leaf)
 			cancel()
 		}
-		now, pause := time.Now(), infoEvery
+		now := time.Now()
+		pause := infoEvery
 		if info.RetryAfter != nil {
 			pause = min(max(info.RetryAfter.Sub(now), minInfoPause), 24*time.Hour)
 		}

@@ -113,7 +113,8 @@ func (s *scheduler) step(ctx context.Context, settings Settings) time.Duration {
 			throttled = true
 			return min(next, recent[0].At.Add(time.Hour).Sub(now))
 		}
-		name, entry := due[i].Name, due[i].OrderFor(now)
+		name := due[i].Name
+		entry := due[i].OrderFor(now)
 		entry.Directory = settings.ACME.Directory
 		s.mu.Lock()
 		s.orders = append(s.orders, entry)
@@ -139,7 +140,8 @@ func (m *Manager) setThrottled(throttled bool) {
 		m.o.Log.Warn("certificate orders wait for the hourly limit")
 	}
 	if throttled || m.throttled {
-		m.throttled, m.status = throttled, nil
+		m.throttled = throttled
+		m.status = nil
 	}
 }
 

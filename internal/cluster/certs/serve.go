@@ -55,7 +55,7 @@ func (m *Manager) Certificate(name string) *tls.Certificate {
 func (m *Manager) chooseFallback() {
 	var best renewal.Want
 	for name, w := range m.settings.Wants {
-		better := best.Name == "" || w.Service == "" && best.Service != "" || (w.Service == "") == (best.Service == "") && name < best.Name
+		better := best.Name == "" || (w.Service == "" && best.Service != "") || ((w.Service == "") == (best.Service == "") && name < best.Name)
 		if r := m.records[name]; better && r != nil && r.PEM != nil {
 			best = w
 		}

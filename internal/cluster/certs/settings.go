@@ -46,14 +46,16 @@ func SettingsOf(cfg *core.Config) Settings {
 	for i := range cfg.Listeners {
 		l := &cfg.Listeners[i]
 		if l.TLS == nil && l.Service == "" && l.Settings.Protocol == core.ServesHTTP {
-			http, httpOn80 = true, httpOn80 || strings.HasSuffix(l.Address, ":80")
+			http = true
+			httpOn80 = httpOn80 || strings.HasSuffix(l.Address, ":80")
 			s.Addresses = append(s.Addresses, l.Address)
 		}
 		if l.TLS == nil || l.TLS.ACME == nil {
 			continue
 		}
 		if s.ACME == nil {
-			s.ACME, s.Wants = new(*l.TLS.ACME), map[string]renewal.Want{}
+			s.ACME = new(*l.TLS.ACME)
+			s.Wants = map[string]renewal.Want{}
 			s.ACME.Names = nil
 		}
 		alpn = alpn || l.ServedBy == ""

@@ -17,7 +17,8 @@ var errStarting = errors.New("share certificates: the balancer is still starting
 // Answer handles a request from another member.
 func (m *Manager) Answer(ctx context.Context, request []byte) ([]byte, error) {
 	m.mu.Lock()
-	sealer, configured := m.sealer, m.configured
+	sealer := m.sealer
+	configured := m.configured
 	m.mu.Unlock()
 	if !configured {
 		return nil, errStarting
@@ -125,7 +126,8 @@ func (m *Manager) eachPeer(f func(core.MemberID) error) (ok bool) {
 	var calls sync.WaitGroup
 	for i, peer := range peers {
 		calls.Go(func() {
-			if errs[i] = f(peer); errs[i] != nil {
+			errs[i] = f(peer)
+			if errs[i] != nil {
 				m.o.Log.Debug("cannot exchange certificates with a peer", "member", string(peer), "error", errs[i])
 			}
 		})
@@ -144,7 +146,8 @@ func (m *Manager) publish(ctx context.Context, r *renewal.Record) {
 // fetch asks a peer for newer records of the given names.
 func (m *Manager) fetch(ctx context.Context, peer core.MemberID, names []string) error {
 	for rest := names; ; {
-		want, count := map[string]renewal.Version{}, min(len(rest), renewal.MaxWant)
+		want := map[string]renewal.Version{}
+		count := min(len(rest), renewal.MaxWant)
 		m.mu.Lock()
 		for _, name := range rest[:count] {
 			want[name] = m.records[name].Version()

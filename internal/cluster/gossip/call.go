@@ -70,7 +70,9 @@ func (c *Cluster) ask(ctx context.Context, to core.MemberID, what purpose, body 
 		return nil, fmt.Errorf("request to %s: %w", to, ErrUnknown)
 	}
 	c.lastQuestion++
-	number, node, incarnation := c.lastQuestion, p.node, p.member.Incarnation
+	number := c.lastQuestion
+	node := p.node
+	incarnation := p.member.Incarnation
 	a := pendingCall{incarnation, make(chan answer, 1)}
 	c.pendingCalls[number] = a
 	var stream *callStream
@@ -262,7 +264,9 @@ func (c *Cluster) reply(ctx context.Context, q question) {
 		c.mu.Unlock()
 		return
 	}
-	list, node, from := c.list, p.node, p.member.ID
+	list := c.list
+	node := p.node
+	from := p.member.ID
 	c.mu.Unlock()
 	message := c.respond(ctx, from, q)
 	for range 2 {
@@ -285,7 +289,8 @@ func (c *Cluster) respond(ctx context.Context, from core.MemberID, q question) [
 	}
 	a := answer{from: c.self.member.Incarnation, number: q.number, body: body}
 	if err != nil {
-		a.refused, a.body = true, []byte(err.Error())
+		a.refused = true
+		a.body = []byte(err.Error())
 	}
 	return a.encode()
 }
@@ -367,7 +372,8 @@ func (c *Cluster) announceLeave(list *memberlist.Memberlist) bool {
 func (c *Cluster) sendLeave(list *memberlist.Memberlist, p *peer) bool {
 	for range leaveTimeout / probeTimeout {
 		c.mu.Lock()
-		node, gone := p.node, p.left || !p.reachable
+		node := p.node
+		gone := p.left || !p.reachable
 		c.mu.Unlock()
 		if gone {
 			return true // the peer has left too and needs no leave message

@@ -36,7 +36,8 @@ func answering(o *gossip.Options) {
 func TestCallReturnsResponseOrError(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		n := gossiptest.New(8, lan)
-		a, b := start(t, n, "a", "10.0.0.1", answering), start(t, n, "b", "10.0.0.2", answering)
+		a := start(t, n, "a", "10.0.0.1", answering)
+		b := start(t, n, "b", "10.0.0.2", answering)
 		mute := start(t, n, "mute", "10.0.0.3", seeds("10.0.0.1:7946"))
 		timeUntil(t, 5*time.Second, "three members", agree([]*member{a, b, mute}, "a b mute"))
 		large := strings.Repeat("x", gossip.MaxCall-100)
@@ -64,7 +65,7 @@ func TestCallReturnsResponseOrError(t *testing.T) {
 			{short, "b", "wait", context.DeadlineExceeded, "request to b: no response: context deadline exceeded"},
 		} {
 			_, err := a.Call(c.ctx, c.to, []byte(c.question))
-			if !errors.Is(err, c.want) || c.text != "" && err.Error() != c.text {
+			if !errors.Is(err, c.want) || (c.text != "" && err.Error() != c.text) {
 				t.Errorf("Call(%s, %.20q) = %v, want %v with the text %q", c.to, c.question, err, c.want, c.text)
 			}
 		}
@@ -238,7 +239,8 @@ func TestStrangersAreRefusedCountedAndLoggedOnce(t *testing.T) {
 func TestIdleForeignConnectionsDoNotBlockMembers(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		n := gossiptest.New(12, gossiptest.Link{Delay: 500 * time.Microsecond})
-		a, b := start(t, n, "a", "10.0.0.1", answering), start(t, n, "b", "10.0.0.2", answering)
+		a := start(t, n, "a", "10.0.0.1", answering)
+		b := start(t, n, "b", "10.0.0.2", answering)
 		timeUntil(t, 5*time.Second, "two members", agree([]*member{a, b}, "a b"))
 		stranger := n.Host("10.9.9.9")
 		for range 300 {

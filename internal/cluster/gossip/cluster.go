@@ -187,7 +187,8 @@ func New(o Options) (*Cluster, error) {
 			"address", advertise)
 	}
 	c.transport = newTransport(network, packets, streams, advertise)
-	c.transport.handshake, c.transport.isMember = c.acceptStream, c.isMemberIP
+	c.transport.handshake = c.acceptStream
+	c.transport.isMember = c.isMemberIP
 	c.transport.failed = c.dialFailed
 	c.transport.muted = c.isMuted
 	c.address = advertise.String()

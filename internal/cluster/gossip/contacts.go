@@ -90,7 +90,10 @@ func (cs contacts) missed(now time.Time, address string) {
 			return
 		}
 	}
-	c.reachable, c.alias, c.since, c.next = false, false, now, now.Add(minRetryDelay)
+	c.reachable = false
+	c.alias = false
+	c.since = now
+	c.next = now.Add(minRetryDelay)
 }
 
 // due returns up to n addresses to try now, most overdue first, and schedules their next attempts.

@@ -87,7 +87,9 @@ func (c *Cluster) sendDatagram(d datagram) {
 		if list == nil || !p.reachable || p.isAgent() {
 			continue
 		}
-		d.to, d.sent, d.echo = incarnation, c.lastDatagram, 0
+		d.to = incarnation
+		d.sent = c.lastDatagram
+		d.echo = 0
 		if last := p.lastDatagram; last.sent > 0 {
 			d.echo = last.sent + d.sent - last.received
 		}
@@ -95,7 +97,8 @@ func (c *Cluster) sendDatagram(d datagram) {
 			c.detour(list, p, d.encode())
 			continue
 		}
-		nodes, packets = append(nodes, p.node), append(packets, d.encode())
+		nodes = append(nodes, p.node)
+		packets = append(packets, d.encode())
 	}
 	c.mu.Unlock()
 	for i := range nodes {

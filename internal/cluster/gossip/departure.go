@@ -42,7 +42,7 @@ func (c *Cluster) Retire(incarnation core.Incarnation) {
 // noteDeparture limits the retries of p's address if p has gone deliberately. The leave message,
 // Retire and memberlist's notification arrive in any order. Called with mu held.
 func (c *Cluster) noteDeparture(p *peer, now time.Time) {
-	if p.reachable || !p.wasReachable || !p.left && !p.retired {
+	if p.reachable || !p.wasReachable || (!p.left && !p.retired) {
 		return
 	}
 	for _, q := range c.peers {

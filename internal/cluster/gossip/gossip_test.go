@@ -42,7 +42,8 @@ func TestClusterRecoversFromPartition(t *testing.T) {
 				all := group(t, n, 4)
 				timeUntil(t, 5*time.Second, "four members", agree(all, "m01 m02 m03 m04"))
 				time.Sleep(5 * time.Second)
-				one, other := all[:c.of], all[c.of:]
+				one := all[:c.of]
+				other := all[c.of:]
 				n.Split(ips(one), ips(other))
 				timeUntil(t, 8*time.Second, "both sides notice the partition", func() bool {
 					return one[0].names() != "m01 m02 m03 m04" && other[0].names() != "m01 m02 m03 m04"
@@ -75,11 +76,14 @@ func TestCrashAndLeaveAreDetectedInTime(t *testing.T) {
 					return allSee(all, count)
 				})
 				time.Sleep(20 * time.Second)
-				gone, rest := all[count-1], all[:count-1]
+				gone := all[count-1]
+				rest := all[:count-1]
 				n.Split([]string{gone.ip}, ips(rest))
-				within, soon := 6*time.Second, time.Second
+				within := 6 * time.Second
+				soon := time.Second
 				if count > 10 { // with few confirmations, detection takes a probe and three suspicion timeouts; each rumor misses a member
-					within, soon = 9*time.Second, 3*time.Second
+					within = 9 * time.Second
+					soon = 3 * time.Second
 				}
 				last := timeUntil(t, within, "the crash is noticed", func() bool {
 					return allSee(rest, count-1)
@@ -88,7 +92,8 @@ func TestCrashAndLeaveAreDetectedInTime(t *testing.T) {
 				if count == 2 {
 					return
 				}
-				gone, rest = rest[count-2], rest[:count-2]
+				gone = rest[count-2]
+				rest = rest[:count-2]
 				go gone.stop()
 				last = timeUntil(t, soon, "the leave message arrives", func() bool {
 					return allSee(rest, count-2)
@@ -344,7 +349,8 @@ func TestLastUpdateIsDeliveredBeforeLeaveEvent(t *testing.T) {
 				}
 			}
 		})
-		b, c := start(t, n, "b", "10.0.0.2", seeds("10.0.0.1:7946")), start(t, n, "c", "10.0.0.3", seeds("10.0.0.1:7946"))
+		b := start(t, n, "b", "10.0.0.2", seeds("10.0.0.1:7946"))
+		c := start(t, n, "c", "10.0.0.3", seeds("10.0.0.1:7946"))
 		timeUntil(t, 5*time.Second, "three members", agree([]*member{a, b, c}, "a b c"))
 		time.Sleep(20 * time.Second)
 		c.PublishTopic("other", []byte("x"))
@@ -405,7 +411,8 @@ func TestMemberReportsWhetherLeaveWasAcknowledged(t *testing.T) {
 				others := group(t, n, count-1)
 				log, text := record()
 				last := start(t, n, "last", "10.0.1.1", func(o *gossip.Options) {
-					o.Log, o.Self.Roles = log, core.Agent
+					o.Log = log
+					o.Self.Roles = core.Agent
 					seeds("10.0.0.1:7946")(o)
 				})
 				timeUntil(t, 10*time.Second, "all members", func() bool { return allSee(append(others, last), count) })

@@ -103,9 +103,12 @@ func (c *Cluster) watchLink(ctx context.Context, list *memberlist.Memberlist, p 
 // checkLink checks the link to p once, and reports whether it needs another check.
 func (c *Cluster) checkLink(ctx context.Context, list *memberlist.Memberlist, p *peer) bool {
 	c.mu.Lock()
-	node, member, before := p.node, p.member, p.link
+	node := p.node
+	member := p.member
+	before := p.link
 	c.mu.Unlock()
-	began, udpWorks := time.Now(), false
+	began := time.Now()
+	udpWorks := false
 	for try := 0; try < maxProbes && !udpWorks && ctx.Err() == nil; try++ {
 		_, err := list.Ping(node.Name, &net.UDPAddr{IP: node.Addr, Port: int(node.Port)})
 		udpWorks = err == nil
@@ -117,7 +120,8 @@ func (c *Cluster) checkLink(ctx context.Context, list *memberlist.Memberlist, p 
 
 	c.mu.Lock()
 	if !p.reachable || p.left || ctx.Err() != nil {
-		udpWorks, tcpWorks = true, true
+		udpWorks = true
+		tcpWorks = true
 		before.blocked = "" // the departure is logged instead
 	}
 	p.link.record(udpWorks, tcpWorks, began, time.Now())
@@ -175,7 +179,8 @@ func (c *Cluster) sendDetoured(list *memberlist.Memberlist, p *peer) {
 			c.mu.Unlock()
 			return
 		}
-		node, message := p.node, p.link.detoured[0]
+		node := p.node
+		message := p.link.detoured[0]
 		p.link.detoured = p.link.detoured[1:]
 		c.mu.Unlock()
 		failed = list.SendReliable(&node, message) != nil

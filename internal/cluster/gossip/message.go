@@ -82,7 +82,9 @@ func (q question) encode() []byte {
 
 func readQuestion(b []byte) (q question, err error) {
 	r := reader{rest: b}
-	q.from, q.to, q.number = r.incarnation(), r.incarnation(), r.number()
+	q.from = r.incarnation()
+	q.to = r.incarnation()
+	q.number = r.number()
 	if p := r.bytes(1); len(p) == 1 {
 		q.purpose = purpose(p[0])
 	}
@@ -115,7 +117,8 @@ func (a answer) encode() []byte {
 
 func readAnswer(b []byte) (a answer, err error) {
 	r := reader{rest: b}
-	a.from, a.number = r.incarnation(), r.number()
+	a.from = r.incarnation()
+	a.number = r.number()
 	if f := r.bytes(1); len(f) == 1 {
 		a.refused = f[0] != 0
 	}
@@ -140,7 +143,8 @@ type reader struct {
 
 func (r *reader) bytes(n uint64) []byte {
 	if r.short || n > uint64(len(r.rest)) {
-		r.short, r.rest = true, nil
+		r.short = true
+		r.rest = nil
 		return nil
 	}
 	b := r.rest[:n:n]
@@ -151,7 +155,8 @@ func (r *reader) bytes(n uint64) []byte {
 func (r *reader) number() uint64 {
 	n, size := binary.Uvarint(r.rest)
 	if r.short || size <= 0 {
-		r.short, r.rest = true, nil
+		r.short = true
+		r.rest = nil
 		return 0
 	}
 	r.rest = r.rest[size:]

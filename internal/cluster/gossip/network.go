@@ -82,7 +82,7 @@ func Elsewhere(addresses []string) bool {
 // not bind the port.
 func CheckAddress(o *Options) error {
 	host, _, err := net.SplitHostPort(o.Bind)
-	if ip, _ := netip.ParseAddr(host); err != nil || o.Advertise != "" || host != "" && !ip.IsUnspecified() {
+	if ip, _ := netip.ParseAddr(host); err != nil || o.Advertise != "" || (host != "" && !ip.IsUnspecified()) {
 		return err
 	}
 	_, err = ownAddress(o.reachableFrom(), sendsFrom, net.InterfaceAddrs)

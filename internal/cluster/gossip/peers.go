@@ -102,7 +102,14 @@ func (d delegate) NotifyJoin(n *memberlist.Node) {
 	if !p.reachable {
 		c.reachableCount.Add(1)
 	}
-	p.nodeMeta, p.node, p.reachable, p.wasReachable, p.verified, p.probed, p.left, p.since = k, *n, true, true, false, false, false, now
+	p.nodeMeta = k
+	p.node = *n
+	p.reachable = true
+	p.wasReachable = true
+	p.verified = false
+	p.probed = false
+	p.left = false
+	p.since = now
 	c.probeDuplicates(p, now)
 	c.contacts.markReachable(now, k.member.Addr, k.member.ID)
 	delete(c.departures, k.member.Addr)
@@ -115,11 +122,16 @@ func (d delegate) NotifyJoin(n *memberlist.Node) {
 
 // probeDuplicates schedules a ping to every process that shares p's name. Called with mu held.
 func (c *Cluster) probeDuplicates(p *peer, now time.Time) {
-	p.duplicateSeen, p.confirmed, p.unconfirmed = time.Time{}, false, false
+	p.duplicateSeen = time.Time{}
+	p.confirmed = false
+	p.unconfirmed = false
 	for _, q := range c.peers {
 		if q != p && q.reachable && q.member.ID == p.member.ID {
-			p.duplicateSeen, q.duplicateSeen = now, now
-			q.confirmed, q.unconfirmed, q.probed = false, q.member.Addr == p.member.Addr, false
+			p.duplicateSeen = now
+			q.duplicateSeen = now
+			q.confirmed = false
+			q.unconfirmed = q.member.Addr == p.member.Addr
+			q.probed = false
 		}
 	}
 }
@@ -164,7 +176,9 @@ func (d delegate) NotifyLeave(n *memberlist.Node) {
 		return
 	}
 	c.reachableCount.Add(-1)
-	p.reachable, p.since, p.queued = false, now, nil
+	p.reachable = false
+	p.since = now
+	p.queued = nil
 	if p.calls != nil {
 		p.calls.end(ErrUnknown)
 	}
@@ -189,20 +203,22 @@ func (d delegate) NotifyPingComplete(n *memberlist.Node, rtt time.Duration, _ []
 	defer d.c.mu.Unlock()
 	if p := d.c.peers[k.member.Incarnation]; p != nil {
 		d.c.markAlive(p)
-		p.answered, p.rtt = time.Now(), rtt
+		p.answered = time.Now()
+		p.rtt = rtt
 	}
 }
 
 // markAlive records that p has responded. Called with mu held.
 func (c *Cluster) markAlive(p *peer) {
 	if p.reachable && !(p.verified && p.confirmed) {
-		p.verified, p.confirmed = true, true
+		p.verified = true
+		p.confirmed = true
 		wake(c.wakeNotifier)
 	}
 }
 
 // needsProbe reports whether p should be pinged. Called with mu held.
-func (p *peer) needsProbe() bool { return !p.verified || !p.duplicateSeen.IsZero() && !p.confirmed }
+func (p *peer) needsProbe() bool { return !p.verified || (!p.duplicateSeen.IsZero() && !p.confirmed) }
 
 // compareStart orders incarnations by start time.
 func (p *peer) compareStart(q *peer) int {

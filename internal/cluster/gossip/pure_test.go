@@ -118,7 +118,8 @@ func TestContactsAreRetriedIndefinitelyWithBackoff(t *testing.T) {
 			t.Errorf("first attempt for %s after %v, want %v", a, at[0], first)
 		}
 		for i := range at[1:] {
-			gap, limit := at[i+1]-at[i], max(at[i]/100, minRetryDelay)+100*time.Millisecond
+			gap := at[i+1] - at[i]
+			limit := max(at[i]/100, minRetryDelay) + 100*time.Millisecond
 			if gap > min(limit, maxRetryDelay) || gap < minRetryDelay {
 				t.Errorf("retry delay for %s after %v = %v, want %v to %v", a, at[i], gap, minRetryDelay, min(limit, maxRetryDelay))
 			}

@@ -68,7 +68,7 @@ func (d delegate) MergeRemoteState(state []byte, _ bool) {
 		return
 	}
 	for incarnation := range c.topics.members {
-		if q := c.peers[incarnation]; incarnation == from || q != nil && !q.reachable {
+		if q := c.peers[incarnation]; incarnation == from || (q != nil && !q.reachable) {
 			continue // skip the peer's own topics and those of departed members
 		}
 		for _, k := range c.topics.missing(there, incarnation) {
@@ -163,7 +163,8 @@ func (c *Cluster) notifyLoop(ctx context.Context) {
 		deliver(last, c.opts.OnTopic) // before Members drops them: a topic may explain the departure
 		if members := sorted(current); first || !slices.Equal(members, before) {
 			c.logChange(before, members)
-			before, first = members, false
+			before = members
+			first = false
 			if c.opts.Members != nil {
 				c.opts.Members(slices.Clone(members))
 			}

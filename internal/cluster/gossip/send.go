@@ -29,7 +29,7 @@ func (c *Cluster) PublishTopic(topic string, body []byte) error {
 	defer c.mu.Unlock()
 	k := key{c.self.member.Incarnation, topic}
 	old, exists := c.topics.get(k)
-	if exists && bytes.Equal(old.body, body) && (old.body == nil) == (body == nil) || !exists && body == nil {
+	if (exists && bytes.Equal(old.body, body) && (old.body == nil) == (body == nil)) || (!exists && body == nil) {
 		return nil
 	}
 	if _, err := c.topics.put(entry{k, c.lastVersion + 1, body}); err != nil {
@@ -165,7 +165,7 @@ func (c *Cluster) nextPeer() *peer {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, p := range c.peers {
-		if p.reachable && !p.sending && (len(p.queued) > 0 || p.needsProbe() && !p.probed) {
+		if p.reachable && !p.sending && (len(p.queued) > 0 || (p.needsProbe() && !p.probed)) {
 			p.sending = true
 			return p
 		}
@@ -182,7 +182,8 @@ func (c *Cluster) sendTo(ctx context.Context, list *memberlist.Memberlist, p *pe
 		c.mu.Unlock()
 	}()
 	c.mu.Lock()
-	node, proved := p.node, !p.needsProbe()
+	node := p.node
+	proved := !p.needsProbe()
 	p.probed = true
 	c.mu.Unlock()
 	at := &net.UDPAddr{IP: node.Addr, Port: int(node.Port)}

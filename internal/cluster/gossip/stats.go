@@ -53,7 +53,9 @@ func (c *Cluster) Stats() Stats {
 	if list != nil {
 		s.Health = list.GetHealthScore()
 	}
-	s.Refused.Key, s.Refused.Cluster, s.Refused.Protocol = c.logFilter.key.Load(), c.logFilter.cluster.Load(), c.logFilter.protocol.Load()
+	s.Refused.Key = c.logFilter.key.Load()
+	s.Refused.Cluster = c.logFilter.cluster.Load()
+	s.Refused.Protocol = c.logFilter.protocol.Load()
 	s.Dropped += c.transport.tooMany.Load()
 	return s
 }

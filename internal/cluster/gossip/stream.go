@@ -33,7 +33,8 @@ var errNoStreams = errors.New("this member accepts no streams")
 // ctx, or a connection error.
 func (c *Cluster) Open(ctx context.Context, to core.MemberID) (net.Conn, error) {
 	c.mu.Lock()
-	p, runs := c.current()[to], c.list != nil
+	p := c.current()[to]
+	runs := c.list != nil
 	c.mu.Unlock()
 	switch {
 	case !runs:

@@ -37,7 +37,8 @@ func TestAStreamCarriesBytesBothWaysAndOutlivesItsMembers(t *testing.T) {
 	bubble(t, func(t *testing.T) {
 		n := gossiptest.New(31, lan)
 		streams := make(chan opened, 1)
-		a, b := start(t, n, "a", "10.0.0.1", nil), start(t, n, "b", "10.0.0.2", acceptStreams(streams))
+		a := start(t, n, "a", "10.0.0.1", nil)
+		b := start(t, n, "b", "10.0.0.2", acceptStreams(streams))
 		timeUntil(t, 5*time.Second, "two members", agree([]*member{a, b}, "a b"))
 		near, err := a.Open(t.Context(), "b")
 		if err != nil {

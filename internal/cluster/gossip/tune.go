@@ -58,22 +58,29 @@ func (c *Cluster) config() *memberlist.Config {
 	conf.Transport = c.transport
 	conf.ProtocolVersion = memberlist.ProtocolVersionMax
 	conf.Keyring = c.keys
-	conf.GossipVerifyIncoming, conf.GossipVerifyOutgoing = true, true
+	conf.GossipVerifyIncoming = true
+	conf.GossipVerifyOutgoing = true
 	// LZW would run again for each receiver, and large payloads are already compact.
 	conf.EnableCompression = false
 	conf.UDPBufferSize = maxPayload - checksumBytes
 	conf.DisableTcpPingsForNode = c.pingFailed
 	conf.TCPTimeout = streamTimeout
-	conf.ProbeInterval, conf.ProbeTimeout = probeEvery, probeTimeout
-	conf.SuspicionMult, conf.SuspicionMaxTimeoutMult = suspicion, 3
+	conf.ProbeInterval = probeEvery
+	conf.ProbeTimeout = probeTimeout
+	conf.SuspicionMult = suspicion
+	conf.SuspicionMaxTimeoutMult = 3
 	conf.GossipInterval = gossipEvery
 	conf.GossipToTheDeadTime = gossipToDead
 	conf.PushPullInterval = compareEvery
 	if c.self.member.Roles == core.Agent {
-		conf.ProbeInterval, conf.GossipInterval = agentSlowdown*probeEvery, agentSlowdown*gossipEvery
+		conf.ProbeInterval = agentSlowdown * probeEvery
+		conf.GossipInterval = agentSlowdown * gossipEvery
 	}
 	d := delegate{c}
-	conf.Delegate, conf.Events, conf.Alive, conf.Ping = d, d, d, d
+	conf.Delegate = d
+	conf.Events = d
+	conf.Alive = d
+	conf.Ping = d
 	conf.Logger = log.New(c.logFilter, "", 0)
 	return conf
 }

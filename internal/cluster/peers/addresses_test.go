@@ -14,7 +14,8 @@ import (
 )
 
 func TestAddressOfMemberThatLeftIsRemovedFromFileAndStore(t *testing.T) {
-	n, s := newNetwork(t), store.NewMemory()
+	n := newNetwork(t)
+	s := store.NewMemory()
 	leaving := newNetwork(t)
 	ctx, stop := context.WithCancel(leaving.ctx)
 	defer stop()

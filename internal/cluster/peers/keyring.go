@@ -49,7 +49,8 @@ func (p *Peers) keyringAfter(ctx context.Context, c api.KeyChange) api.Keyring {
 		for i, print := range prints {
 			at := slices.IndexFunc(ring.Keys, func(k api.GossipKey) bool { return k.Fingerprint == print })
 			if at < 0 {
-				at, ring.Keys = len(ring.Keys), append(ring.Keys, api.GossipKey{Fingerprint: print})
+				at = len(ring.Keys)
+				ring.Keys = append(ring.Keys, api.GossipKey{Fingerprint: print})
 			}
 			ring.Keys[at].Members++
 			if i == 0 {
@@ -84,7 +85,8 @@ func (p *Peers) ChangeKeyring(ctx context.Context, c api.KeyChange) (api.Keyring
 	if cluster == nil {
 		return api.Keyring{}, errNoCluster
 	}
-	change, print := cluster.AddKey, ""
+	change := cluster.AddKey
+	print := ""
 	var key []byte
 	switch {
 	case c.Add != "":
@@ -93,9 +95,11 @@ func (p *Peers) ChangeKeyring(ctx context.Context, c api.KeyChange) (api.Keyring
 			return api.Keyring{}, &core.ChangeError{Code: core.CodeBadChange, Text: "a key must be 32 bytes in base64, as printed by 'roost keygen'"}
 		}
 	case c.Use != "":
-		change, print = cluster.UseKey, c.Use
+		change = cluster.UseKey
+		print = c.Use
 	case c.Remove != "":
-		change, print = cluster.RemoveKey, c.Remove
+		change = cluster.RemoveKey
+		print = c.Remove
 	default:
 		return api.Keyring{}, &core.ChangeError{Code: core.CodeBadChange, Text: "specify a key to add, use or remove"}
 	}

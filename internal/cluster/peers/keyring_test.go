@@ -45,7 +45,8 @@ func rotate(t *testing.T, p *Peers) (results []api.Keyring) {
 }
 
 func TestNewBalancerJoinsAfterTheStoresKeyIsRotated(t *testing.T) {
-	s, dir := store.NewMemory(), t.TempDir()
+	s := store.NewMemory()
+	dir := t.TempDir()
 	n := newNetwork(t)
 	first := n.peer('a', keyedBy(s, dir))
 	rotate(t, first)
@@ -121,7 +122,8 @@ func TestKeyringWarnsIfTheStoreFails(t *testing.T) {
 }
 
 func TestKeyringWarnsAboutUnreachableMember(t *testing.T) {
-	n, stopping := newNetwork(t), newNetwork(t)
+	n := newNetwork(t)
+	stopping := newNetwork(t)
 	ctx, stop := context.WithCancel(stopping.ctx)
 	defer stop()
 	stopping.ctx = ctx

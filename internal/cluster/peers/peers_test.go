@@ -89,8 +89,10 @@ func (n *network) peer(id byte, change func(*Options)) *Peers {
 // member starts a bare gossip member, which stands in for an agent or another version.
 func (n *network) member(id byte, o gossip.Options) *gossip.Cluster {
 	n.t.Helper()
-	o.Self.ID, o.Self.Incarnation = core.MemberID(rune(id)), core.Incarnation{id}
-	o.Bind, o.Keys = "127.0.0.1:0", [][]byte{make([]byte, 32)}
+	o.Self.ID = core.MemberID(rune(id))
+	o.Self.Incarnation = core.Incarnation{id}
+	o.Bind = "127.0.0.1:0"
+	o.Keys = [][]byte{make([]byte, 32)}
 	c, err := gossip.New(o)
 	if err != nil {
 		n.t.Fatal(err)
@@ -259,7 +261,8 @@ func TestPeerFilesSurviveRestart(t *testing.T) {
 	n := newNetwork(t)
 	dir := t.TempDir()
 	keeps := func(o *Options) { o.Config.State = dir }
-	p, other := n.peer('a', keeps), n.member('b', gossip.Options{Self: core.Member{Roles: core.Balancer}})
+	p := n.peer('a', keeps)
+	other := n.member('b', gossip.Options{Self: core.Member{Roles: core.Balancer}})
 	topic, body := wire.Encode(control.Lists{})
 	if err := other.PublishTopic(topic, body); err != nil {
 		t.Fatal(err)

@@ -39,7 +39,7 @@ func (p *Peers) collectTables(ctx context.Context, from core.MemberID) (e contro
 			return e, err
 		}
 		missing := missingPools(a.Manifest, have)
-		if len(a.Tables) > len(missing) || len(a.Tables) < len(missing) && requests >= len(a.Manifest.Tables) {
+		if len(a.Tables) > len(missing) || (len(a.Tables) < len(missing) && requests >= len(a.Manifest.Tables)) {
 			return e, fmt.Errorf("peer sent %d tables, expected %d", len(a.Tables), len(missing))
 		}
 		for i, sent := range a.Tables {

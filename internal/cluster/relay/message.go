@@ -32,9 +32,11 @@ type ConnectRequest struct {
 
 // append encodes the request: a version byte, then each name with a two-byte length prefix.
 func (req ConnectRequest) append(dst []byte) []byte {
-	first, names := byte(version), []string{string(req.Pool), string(req.Node)}
+	first := byte(version)
+	names := []string{string(req.Pool), string(req.Node)}
 	if req.Port != "" {
-		first, names = versionWithPort, append(names, req.Port)
+		first = versionWithPort
+		names = append(names, req.Port)
 	}
 	dst = append(dst, first)
 	for _, name := range names {

@@ -159,7 +159,9 @@ func (r *Relay) forward(stream net.Conn, req ConnectRequest, crowded bool) error
 	if err != nil {
 		return err
 	}
-	set, live, addr := pool.Settings, node.Live, node.AddrOf(req.Port)
+	set := pool.Settings
+	live := node.Live
+	addr := node.AddrOf(req.Port)
 	switch {
 	case addr == "":
 		return errNoPort
@@ -168,8 +170,10 @@ func (r *Relay) forward(stream net.Conn, req ConnectRequest, crowded bool) error
 	case crowded:
 		return errOverloaded
 	}
-	pool, node = nil, nil // do not keep the snapshot alive
-	ctx, cancel := r.ctx, context.CancelFunc(func() {})
+	pool = nil // do not keep the snapshot alive
+	node = nil
+	ctx := r.ctx
+	cancel := context.CancelFunc(func() {})
 	if set.ConnectTimeout > 0 {
 		ctx, cancel = context.WithTimeout(ctx, set.ConnectTimeout)
 	}
@@ -243,7 +247,8 @@ func copyOneWay(to, from net.Conn, limit time.Duration, half *atomic.Bool) {
 		}
 		if err == io.EOF {
 			if side, ok := to.(interface{ CloseWrite() error }); ok && side.CloseWrite() == nil {
-				if half.Store(true); limit > 0 {
+				half.Store(true)
+				if limit > 0 {
 					to.SetReadDeadline(time.Now().Add(limit)) // also affects a pending read
 				}
 				return

@@ -166,11 +166,13 @@ func TestRefusedRequestsIncludeAReason(t *testing.T) {
 	if len(h.dialed) > 0 {
 		t.Errorf("refused requests dialed %v, want no dials", h.dialed)
 	}
-	h.fail, h.fault = errors.New("too many open files"), core.FaultLocal
+	h.fail = errors.New("too many open files")
+	h.fault = core.FaultLocal
 	if _, err := h.connect("fn", "n"); err == nil || h.live.ConnectFail.Load() != 0 {
 		t.Errorf("Connect with a local fault = %v, want an error that does not count against the node", err)
 	}
-	h.fail, h.fault = errors.New(strings.Repeat("no route to host ", 20)), core.FaultConnect
+	h.fail = errors.New(strings.Repeat("no route to host ", 20))
+	h.fault = core.FaultConnect
 	if _, err := h.connect("fn", "n"); err == nil || err.Error() != h.fail.Error()[:maxReason] {
 		t.Errorf("Connect to an unreachable node = %v, want the dial error cut to %d bytes", err, maxReason)
 	}

@@ -130,7 +130,8 @@ func (k *Keys) recallRound(ctx context.Context, round []recall, linked bool) {
 	asked := map[core.MemberID]bool{}
 	tick := time.NewTicker(askAgainAfter)
 	defer tick.Stop()
-	failed, answered := false, false // some question has failed; all balancers and processes have responded
+	failed := false   // some question has failed
+	answered := false // all balancers and processes have responded
 	end := func(r recall) {
 		if !answered && !k.knows(r) {
 			k.sendByTable(r.pool, r.key)
@@ -167,7 +168,7 @@ func (k *Keys) recallRound(ctx context.Context, round []recall, linked bool) {
 		}
 		round = slices.DeleteFunc(round, func(r recall) bool {
 			// An update may also have brought the key.
-			ended := k.knows(r) || !time.Now().Before(r.deadline) && !k.upgrading()
+			ended := k.knows(r) || (!time.Now().Before(r.deadline) && !k.upgrading())
 			if ended {
 				end(r)
 			}

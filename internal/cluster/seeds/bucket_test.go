@@ -59,7 +59,8 @@ func TestConcurrentFailingWritesLoseNoSeed(t *testing.T) {
 				id := core.MemberID(fmt.Sprintf("%09d", i))
 				if found, err := b.write(t.Context(), core.Member{ID: id, Addr: address}, nil, func(string) bool { return false }); err == nil {
 					check(found)
-					confirmed, done = id, done+1
+					confirmed = id
+					done = done + 1
 				}
 				check(stored(t, s))
 			}
@@ -103,7 +104,8 @@ func TestStoppedBalancerIsRemovedFromTheObject(t *testing.T) {
 
 func TestKeyRotationSurvivesOutageAndReachesAbsentMembers(t *testing.T) {
 	s, from := newBucket(t)
-	dirA, dirB := t.TempDir(), t.TempDir()
+	dirA := t.TempDir()
+	dirB := t.TempDir()
 	start(t, "b", dirB, nil, from).awaitSource(t).stop()
 	a := start(t, "a", dirA, nil, from).awaitSource(t)
 	s.Set(buckettest.Faults{Down: true})
@@ -114,7 +116,8 @@ func TestKeyRotationSurvivesOutageAndReachesAbsentMembers(t *testing.T) {
 	must(t, err)
 	a.stop()
 
-	a, b := start(t, "a", dirA, nil, from), start(t, "b", dirB, nil, from)
+	a = start(t, "a", dirA, nil, from)
+	b := start(t, "b", dirB, nil, from)
 	a.awaitKeys(t, keys(2))
 	b.awaitKeys(t, [][]byte{old})
 	s.Set(buckettest.Faults{})

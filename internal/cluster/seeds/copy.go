@@ -79,9 +79,12 @@ func (l *localCopy) update(found seedlist.Object, force bool) seedlist.Ring {
 }
 
 func (l *localCopy) updateKeys(member *gossip.Cluster, found seedlist.Ring, force bool) {
-	ring, changed := &l.state.Ring, false
+	ring := &l.state.Ring
+	changed := false
 	err := member.ReplaceKeys(func(keys [][]byte, changes uint64) [][]byte {
-		ring.Keys, ring.Changes, l.counted = keys, ring.Changes+changes-l.counted, changes
+		ring.Keys = keys
+		ring.Changes = ring.Changes + changes - l.counted
+		l.counted = changes
 		if found.Agreed() && (force || !ring.Supersedes(found)) {
 			*ring, changed = found, !ring.Agreed() || !bytes.Equal(keys[0], found.Keys[0])
 		}

@@ -77,8 +77,11 @@ func Attach(o *gossip.Options, sources []core.SeedSource, stateDir string) *Find
 	for _, conf := range sources {
 		f.add(o, conf, stateDir)
 	}
-	self, seeds, members := o.Self.Incarnation, o.Seeds, o.Members
-	o.OthersUnknown, o.FindSeeds = true, f.run
+	self := o.Self.Incarnation
+	seeds := o.Seeds
+	members := o.Members
+	o.OthersUnknown = true
+	o.FindSeeds = f.run
 	o.Seeds = func(ctx context.Context) []string { return slices.Concat(seeds(ctx), f.addresses()) }
 	o.Members = func(all []core.Member) {
 		f.membersChanged(self, all)
@@ -90,7 +93,8 @@ func Attach(o *gossip.Options, sources []core.SeedSource, stateDir string) *Find
 }
 
 func (f *Finder) add(o *gossip.Options, conf core.SeedSource, stateDir string) {
-	s, name := &source{wake: make(chan struct{}, 1)}, conf.Text
+	s := &source{wake: make(chan struct{}, 1)}
+	name := conf.Text
 	switch {
 	case conf.File != "":
 		s.ask = func(context.Context, *gossip.Cluster) answer { return readFile(conf.File) }
@@ -105,9 +109,12 @@ func (f *Finder) add(o *gossip.Options, conf core.SeedSource, stateDir string) {
 		name = conf.Bucket.String()
 		b := newBucketSource(o, *conf.Bucket, stateDir)
 		s.ask = func(ctx context.Context, c *gossip.Cluster) answer { return b.ask(ctx, c, f.reachableAddresses()) }
-		s.isBucket, s.writes, s.addresses = true, b.writes, b.copy.state.Addresses
+		s.isBucket = true
+		s.writes = b.writes
+		s.addresses = b.copy.state.Addresses
 		if b.hasKeys {
-			f.keys, o.Keys = b.copy, b.copy.state.Ring.Keys
+			f.keys = b.copy
+			o.Keys = b.copy.state.Ring.Keys
 			o.Rekeyed = func([][]byte) {
 				b.copy.ring() // save the keys now, even if the bucket is slow
 				s.refreshSoon()
@@ -182,12 +189,17 @@ func (f *Finder) record(s *source, a answer) {
 	f.mu.Lock()
 	was := s.status
 	if a.err == nil || len(a.addresses) > 0 {
-		s.addresses, s.status.Seeds = a.addresses, len(a.addresses)
+		s.addresses = a.addresses
+		s.status.Seeds = len(a.addresses)
 	}
 	if a.err == nil {
-		s.status.Answered, s.status.FailingSince, s.status.Problem, s.status.Notes = &now, nil, "", a.notes
+		s.status.Answered = &now
+		s.status.FailingSince = nil
+		s.status.Problem = ""
+		s.status.Notes = a.notes
 	} else {
-		s.status.Problem, s.status.FailingSince = a.err.Error(), cmp.Or(was.FailingSince, &now)
+		s.status.Problem = a.err.Error()
+		s.status.FailingSince = cmp.Or(was.FailingSince, &now)
 	}
 	f.mu.Unlock()
 	switch {

@@ -111,7 +111,8 @@ func TestSourcesArePolledEveryMinuteAndSoonerOnFailure(t *testing.T) {
 		f.run(ctx, &gossip.Cluster{})
 		pauses := map[time.Duration]bool{}
 		for i := 7; i < len(polls); i++ {
-			pause, want := polls[i].Sub(polls[i-1]), time.Minute
+			pause := polls[i].Sub(polls[i-1])
+			want := time.Minute
 			if i > 20 {
 				want = 10 * time.Second
 			}

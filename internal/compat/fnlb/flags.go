@@ -50,7 +50,9 @@ func Parse(args []string, env func(name string) string, out io.Writer) (Flags, e
 	var nodes list
 	var zipkin, namespace, selector string
 	var targetPort int
-	shutdown, interval, timeout := seconds(0), seconds(3), seconds(5)
+	shutdown := seconds(0)
+	interval := seconds(3)
+	timeout := seconds(5)
 	fs := flag.NewFlagSet("fnlb", flag.ContinueOnError)
 	fs.SetOutput(io.Discard) // the caller prints errors
 	fs.Var(&nodes, "nodes", "`nodes` to start with, host:port separated by commas; they are added to the table")
@@ -113,7 +115,9 @@ func Parse(args []string, env func(name string) string, out io.Writer) (Flags, e
 			}
 		}
 	})
-	f.Nodes, f.State, f.Admin = nodes, normalizeOff(f.State), normalizeOff(f.Admin)
+	f.Nodes = nodes
+	f.State = normalizeOff(f.State)
+	f.Admin = normalizeOff(f.Admin)
 	switch {
 	case err != nil:
 		return f, err
@@ -190,7 +194,8 @@ func (s *seconds) Set(text string) error {
 	n64, err := strconv.ParseInt(text, 0, strconv.IntSize) // as package flag does
 	n := int(n64)
 	if d, derr := time.ParseDuration(text); err != nil && derr == nil && d%time.Second == 0 {
-		n, err = int(d/time.Second), nil
+		n = int(d / time.Second)
+		err = nil
 	}
 	if err != nil {
 		return errors.New("must be whole seconds, such as 3")

@@ -68,7 +68,8 @@ func Rewriter(inner string, nodes func() []string, log *slog.Logger) http.Handle
 		},
 		ErrorLog: slog.NewLogLogger(log.Handler(), slog.LevelDebug),
 		Rewrite: func(r *httputil.ProxyRequest) {
-			r.Out.URL.Scheme, r.Out.URL.Host = "http", "roost"
+			r.Out.URL.Scheme = "http"
+			r.Out.URL.Host = "roost"
 			r.Out.Host = r.In.Host
 			r.Out.Header.Del("Accept-Encoding") // compressed responses cannot be rewritten
 			for _, h := range []string{"If-None-Match", "If-Modified-Since", "Range"} {

@@ -89,7 +89,7 @@ func TestEndpointsAreRewrittenToRequestHost(t *testing.T) {
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			path := inner(t, func(w http.ResponseWriter, r *http.Request) {
-				if r.Host != tt.host && tt.host != `lb"},` || r.URL.Path != "/v2/fns" || r.URL.RawQuery != "app_id=1&name=x" {
+				if (r.Host != tt.host && tt.host != `lb"},`) || r.URL.Path != "/v2/fns" || r.URL.RawQuery != "app_id=1&name=x" {
 					t.Errorf("the inner listener got host %s and URL %s, want %s and /v2/fns?app_id=1&name=x", r.Host, r.URL, tt.host)
 				}
 				w.Header().Set("Content-Type", tt.kind)
@@ -108,7 +108,7 @@ func TestEndpointsAreRewrittenToRequestHost(t *testing.T) {
 			w := httptest.NewRecorder()
 			Rewriter(path, testNodes, slog.New(slog.DiscardHandler)).ServeHTTP(w, r)
 			got := w.Body.String()
-			if w.Code != tt.status || tt.want != "" && !strings.Contains(got, `"`+tt.want+`"`) || tt.want == "" && got != "" {
+			if w.Code != tt.status || (tt.want != "" && !strings.Contains(got, `"`+tt.want+`"`)) || (tt.want == "" && got != "") {
 				t.Errorf("response = %d %s, want %d with the endpoint %q (no body if that is empty)", w.Code, got, tt.status, tt.want)
 			}
 			if n := w.Header().Get("Content-Length"); tt.method == "GET" && n != fmt.Sprint(len(got)) {

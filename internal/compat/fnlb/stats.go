@@ -79,7 +79,8 @@ func (s *stats) record(x sample, path string) {
 	if !p.state.CompareAndSwap(empty, taken) {
 		return // the ring is full
 	}
-	p.sample, p.n = x, copy(p.path[:], path)
+	p.sample = x
+	p.n = copy(p.path[:], path)
 	p.state.Store(full)
 }
 

@@ -119,7 +119,8 @@ func (b *Balancer) Run(ctx context.Context) {
 			continue
 		}
 		if !reflect.DeepEqual(peers, before) || time.Since(updated) >= redoEvery {
-			before, updated = peers, time.Now()
+			before = peers
+			updated = time.Now()
 			if err := b.update(ctx, decide(peers, b.freePorts())); err != nil && ctx.Err() == nil {
 				b.member.log.Error("failed to update the applications; keeping the previous ones and retrying", "error", err)
 			}
@@ -144,7 +145,8 @@ func (b *Balancer) waitingForPreviousBackends(peers []peer, now time.Time) bool 
 // freePorts returns a function that reports whether a port is free or is already assigned to nginx
 // by our file.
 func (b *Balancer) freePorts() func(port uint16) bool {
-	target, served := b.member.file.Target, slices.Collect(maps.Values(b.served.Load().ports))
+	target := b.member.file.Target
+	served := slices.Collect(maps.Values(b.served.Load().ports))
 	written := sync.OnceValue(func() []uint16 {
 		text, _ := readFile(target, maxTarget) // without a file, nginx has no ports from us
 		_, ports := scanTarget(text)
@@ -204,7 +206,8 @@ func (b *Balancer) print() {
 	}
 	text := []byte("dummy-config")
 	if b.member.file.Generator == core.Nginx {
-		cfg, pools := b.loaded.Load(), b.o.Status().Pools
+		cfg := b.loaded.Load()
+		pools := b.o.Status().Pools
 		render.TakeDownDead(pools)
 		out, err := render.File(&cfg.Render[0], render.WithNodes(cfg, pools), deploy.Inspect(cfg, &cfg.Render[0], nil))
 		if err != nil {

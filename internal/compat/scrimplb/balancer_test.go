@@ -30,7 +30,8 @@ func backend(n int, applications ...Application) peer {
 // nginxFile renders the nginx configuration for peers. It also returns the list of rejected announcements.
 func nginxFile(t testing.TB, f *File, state string, peers ...peer) (text, leftOut string) {
 	t.Helper()
-	o, served := &Options{State: state}, decide(peers, anyPort)
+	o := &Options{State: state}
+	served := decide(peers, anyPort)
 	write(t, o.templateFile(), string(f.template()))
 	cfg, err := parseConfiguration(configuration(f, o, served))
 	if err != nil {
@@ -57,8 +58,12 @@ func shortDir(t testing.TB) string {
 }
 
 func TestAnnouncementsThatBrokeScrimplbAreServedOrReported(t *testing.T) {
-	moved, admin, secure := app("Shop"), app("shop"), app("shop")
-	moved.Port, admin.ListenPort, secure.Protocol = "3001", "8443", "https"
+	moved := app("Shop")
+	admin := app("shop")
+	secure := app("shop")
+	moved.Port = "3001"
+	admin.ListenPort = "8443"
+	secure.Protocol = "https"
 	peers := []peer{backend(1, app("shop"), admin), backend(2, moved), backend(3, secure, app("thief", "shop.example.com"), app("www", "www.*", "www.test"))}
 	peers[1].addr = netip.MustParseAddrPort("[fd02::11]:9999")
 	text, leftOut := nginxFile(t, &File{}, shortDir(t), peers...)
@@ -96,7 +101,9 @@ func TestFirstBackendToJoinDoesNotDisplaceOthers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	one, two, balancer := backend(1, app("shop")), backend(2, app("shop")), backend(3)
+	one := backend(1, app("shop"))
+	two := backend(2, app("shop"))
+	balancer := backend(3)
 	two.addr = netip.MustParseAddrPort("[fd02::11]:9999")
 	for _, c := range []struct {
 		after time.Duration
@@ -140,7 +147,8 @@ func FuzzAnnouncement(f *testing.F) {
 	dir := shortDir(f)
 	harmless, _ := nginxFile(f, &File{}, dir, good)
 	f.Fuzz(func(t *testing.T, text string) {
-		p, raw := backend(2), backend(3)
+		p := backend(2)
+		raw := backend(3)
 		p.announcement, p.unreadable = decode(pack(text))
 		raw.announcement, raw.unreadable = decode([]byte(text))
 		file, _ := nginxFile(t, &File{}, dir, good, p, raw)
@@ -154,12 +162,14 @@ func TestAnyAnnouncementYieldsValidNginxConfig(t *testing.T) {
 	if testing.Short() || err != nil || exec.Command("unshare", "--net", "true").Run() != nil { // nginx -t binds the ports
 		t.Skip("needs nginx and a network namespace, and is too slow for -short")
 	}
-	dir, f := shortDir(t), &File{}
+	dir := shortDir(t)
+	f := &File{}
 	leaf := pkitest.New(t, "ca").Issue(t, nil, "a.test")
 	f.TLSChain, f.TLSKey = write(t, dir+`/my "chain"; {{.pem`, string(leaf.PEM)), write(t, dir+"/key.pem", string(leaf.KeyPEM))
 	conf := write(t, dir+"/nginx.conf", "pid nginx.pid; events {} http { access_log off; upstream a { server 127.0.0.1; } include sites.conf; }")
 	harmless, _ := nginxFile(t, f, dir, good)
-	lb, stranger := listen(t, "lb", File{LB: true}), listen(t, "stranger", File{})
+	lb := listen(t, "lb", File{LB: true})
+	stranger := listen(t, "stranger", File{})
 	random := rand.New(rand.NewPCG(1, 2))
 	pick := func(words ...string) string { return words[random.IntN(len(words))] }
 	value := func(words ...string) string {
@@ -194,7 +204,8 @@ func TestAnyAnnouncementYieldsValidNginxConfig(t *testing.T) {
 		if out, err := exec.Command("unshare", "--net", nginx, "-t", "-e", "stderr", "-p", dir, "-c", conf).CombinedOutput(); err != nil {
 			t.Fatalf("nginx -t rejected the configuration: %v: %s\n%s", err, out, text)
 		}
-		files, served = files+1, served+strings.Count(text, "upstream ")-2
+		files = files + 1
+		served = served + strings.Count(text, "upstream ") - 2
 	}
 	if t.Logf("%d of %d applications were served", served, 6*files); served < files {
 		t.Errorf("only %d random applications reached the nginx configuration, want at least %d", served, files)
@@ -202,7 +213,8 @@ func TestAnyAnnouncementYieldsValidNginxConfig(t *testing.T) {
 }
 
 func TestFileSuitsTheVersionOfNginx(t *testing.T) {
-	f, o := &File{}, &Options{State: shortDir(t)}
+	f := &File{}
+	o := &Options{State: shortDir(t)}
 	write(t, o.templateFile(), string(f.template()))
 	served := decide([]peer{good}, anyPort)
 	cfg, err := parseConfiguration(configuration(f, o, served))

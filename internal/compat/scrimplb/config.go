@@ -47,7 +47,8 @@ func configuration(f *File, o *Options, served *outcome) []byte {
 		if a.Protocol == "https" {
 			pool["tls"] = m{"verify": false}
 		}
-		pools[string(a.Name)], all = pool, append(all, routesOf(a)...)
+		pools[string(a.Name)] = pool
+		all = append(all, routesOf(a)...)
 	}
 	slices.SortStableFunc(all, func(a, b route) int { return cmp.Compare(b.rank, a.rank) })
 	var routes []m
@@ -68,7 +69,8 @@ func configuration(f *File, o *Options, served *outcome) []byte {
 	}
 	root := m{"listeners": listeners, "render": m{core.Nginx: nginx}, "state": o.State, "admin": m{"listen": "off"}, "gossip": "off"}
 	if len(routes) > 0 {
-		root["routes"], root["pools"] = routes, pools
+		root["routes"] = routes
+		root["pools"] = pools
 	}
 	text, _ := json.MarshalIndent(root, "", " ")               // cannot fail for maps of strings
 	return bytes.ReplaceAll(text, []byte("${"), []byte("$${")) // prevent variable expansion in user paths

@@ -50,7 +50,8 @@ func decide(peers []peer, isFree func(port uint16) bool) *outcome {
 		part := apps.Decide(anyName, room, byPort[room.port])
 		o.Applications = append(o.Applications, part.Applications...)
 		for name, nodes := range part.Nodes {
-			o.Nodes[name], o.ports[name] = nodes, room.port
+			o.Nodes[name] = nodes
+			o.ports[name] = room.port
 		}
 		for _, s := range part.Status {
 			s.LeftOut = s.LeftOut[:min(len(s.LeftOut), maxLeftOut-leftOut)]
@@ -114,7 +115,8 @@ func (*limits) Reach(domain, _ string) string {
 }
 
 func (l *limits) Add(a apps.Application) string {
-	servers, isNew := len(routesOf(a)), !slices.Contains(l.ports, l.port)
+	servers := len(routesOf(a))
+	isNew := !slices.Contains(l.ports, l.port)
 	switch {
 	case l.servers+servers > maxServers || l.domains+len(a.Domains) > maxDomains:
 		return fmt.Sprintf("a balancer serves at most %d applications and wildcards, and %d domains", maxServers, maxDomains)
@@ -125,6 +127,7 @@ func (l *limits) Add(a apps.Application) string {
 	case isNew:
 		l.ports = append(l.ports, l.port)
 	}
-	l.servers, l.domains = l.servers+servers, l.domains+len(a.Domains)
+	l.servers = l.servers + servers
+	l.domains = l.domains + len(a.Domains)
 	return ""
 }

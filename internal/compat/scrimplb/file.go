@@ -85,7 +85,8 @@ func parse(r *report, text []byte) (f *File, dir string) {
 	if f.LB && f.Resolver == "" {
 		root.fail("resolver", "a load balancer needs a resolver: dummy, ec2, ipv6 or ipv4")
 	}
-	balancer, backend := root.object("load-balancer-config"), root.object("backend-config")
+	balancer := root.object("load-balancer-config")
+	backend := root.object("backend-config")
 	if f.LB {
 		f.readBalancer(balancer)
 	} else {
@@ -112,13 +113,16 @@ func (f *File) readProvider(o *object) {
 		o.report.warn("provider", "not set, so this machine waits until others join it")
 	case "manual":
 		var ok bool
-		ip, port := need("ip"), o.port("port")
+		ip := need("ip")
+		port := o.port("port")
 		f.Seed, ok = seedAddress(ip, strconv.Itoa(int(port)))
 		if !ok && port != 0 {
 			o.fail("ip", "%.80q is not an address or a host name; set the port with its own key", ip)
 		}
 	case "s3":
-		f.Bucket, f.Region, f.Key = need("bucket"), need("region"), o.text("key", "scrimplb")
+		f.Bucket = need("bucket")
+		f.Region = need("region")
+		f.Key = o.text("key", "scrimplb")
 	}
 	o.warnOfUnread()
 }
@@ -139,7 +143,8 @@ func (f *File) readBalancer(o *object) {
 		o.report.warn(o.prefix+"generator-target", `nothing is written there without "generator": "nginx"`)
 	}
 	o.get("generator-stdout", &f.Stdout, "true or false")
-	f.TLSChain, f.TLSKey = o.text("tls-chain-location", "/etc/ssl/chain.pem"), o.text("tls-key-location", "/etc/ssl/key.pem")
+	f.TLSChain = o.text("tls-chain-location", "/etc/ssl/chain.pem")
+	f.TLSKey = o.text("tls-key-location", "/etc/ssl/key.pem")
 	o.warnOfUnread()
 }
 
@@ -161,7 +166,8 @@ func (f *File) readDirectory(r *report, dir string) {
 	const key = "backend-config.application-config-dir"
 	entries := 0
 	fs.WalkDir(os.DirFS(dir), ".", func(name string, entry fs.DirEntry, err error) error { // never returns an error
-		if entries++; entries > maxDirEntries {
+		entries++
+		if entries > maxDirEntries {
 			r.fail(key, "%s has more than %d files", dir, maxDirEntries)
 			return fs.SkipAll
 		}
@@ -190,7 +196,8 @@ func (f *File) addApplication(r *report, name string) error {
 	if _, err := (announcement{typeBackend, append(slices.Clip(f.Applications), a)}).encode(); err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	f.Applications, r.warnings = append(f.Applications, a), append(r.warnings, own.warnings...)
+	f.Applications = append(f.Applications, a)
+	r.warnings = append(r.warnings, own.warnings...)
 	return nil
 }
 

@@ -42,17 +42,40 @@ func load(t testing.TB, text string) (*File, error) {
 func TestConfigFilesKeepScrimplbSemantics(t *testing.T) {
 	for keys, change := range map[string]func(*File){
 		`"load-balancer-config": null`: func(*File) {},
-		`"load-balancer-config": {"push-period": "", "generator": ""}, "comment": [1]`:   func(*File) {},
-		`"backend-config": {"applications": [{"listen-port": "80"}]}`:                    func(*File) {},
-		`"Bind-Address": "fd00::1", "PORT": "7"`:                                         func(f *File) { f.Bind = netip.MustParseAddrPort("[fd00::1]:7") },
-		`"provider": "Manual", "provider-config": {"IP": "[fd00::1]"}`:                   func(f *File) { f.Provider, f.Seed = "manual", "[fd00::1]:9999" },
-		`"provider": "manual", "provider-config": {"ip": "fd00::1", "port": "7"}`:        func(f *File) { f.Provider, f.Seed = "manual", "[fd00::1]:7" },
-		`"provider": "manual", "provider-config": {"ip": "lb.internal"}`:                 func(f *File) { f.Provider, f.Seed = "manual", "lb.internal:9999" },
-		`"provider": "S3", "provider-config": {"bucket": "b", "region": "r"}`:            func(f *File) { f.Provider, f.Bucket, f.Region, f.Key = "s3", "b", "r", "scrimplb" },
-		`"load-balancer-config": {"push-period": "5s", "push-jitter": "1s"}`:             func(f *File) { f.PushPeriod, f.Jitter = 5*time.Second, time.Second },
-		`"load-balancer-config": {"jitter": "0s", "push-jitter": "1s"}`:                  func(f *File) { f.Jitter = 0 },
-		`"load-balancer-config": {"generator": "nginx", "generator-target": "/a.conf"}`:  func(f *File) { f.Generator, f.Target = "nginx", "/a.conf" },
-		`"load-balancer-config": {"generator-stdout": true, "tls-key-location": "/key"}`: func(f *File) { f.Stdout, f.TLSKey = true, "/key" },
+		`"load-balancer-config": {"push-period": "", "generator": ""}, "comment": [1]`: func(*File) {},
+		`"backend-config": {"applications": [{"listen-port": "80"}]}`:                  func(*File) {},
+		`"Bind-Address": "fd00::1", "PORT": "7"`:                                       func(f *File) { f.Bind = netip.MustParseAddrPort("[fd00::1]:7") },
+		`"provider": "Manual", "provider-config": {"IP": "[fd00::1]"}`: func(f *File) {
+			f.Provider = "manual"
+			f.Seed = "[fd00::1]:9999"
+		},
+		`"provider": "manual", "provider-config": {"ip": "fd00::1", "port": "7"}`: func(f *File) {
+			f.Provider = "manual"
+			f.Seed = "[fd00::1]:7"
+		},
+		`"provider": "manual", "provider-config": {"ip": "lb.internal"}`: func(f *File) {
+			f.Provider = "manual"
+			f.Seed = "lb.internal:9999"
+		},
+		`"provider": "S3", "provider-config": {"bucket": "b", "region": "r"}`: func(f *File) {
+			f.Provider = "s3"
+			f.Bucket = "b"
+			f.Region = "r"
+			f.Key = "scrimplb"
+		},
+		`"load-balancer-config": {"push-period": "5s", "push-jitter": "1s"}`: func(f *File) {
+			f.PushPeriod = 5 * time.Second
+			f.Jitter = time.Second
+		},
+		`"load-balancer-config": {"jitter": "0s", "push-jitter": "1s"}`: func(f *File) { f.Jitter = 0 },
+		`"load-balancer-config": {"generator": "nginx", "generator-target": "/a.conf"}`: func(f *File) {
+			f.Generator = "nginx"
+			f.Target = "/a.conf"
+		},
+		`"load-balancer-config": {"generator-stdout": true, "tls-key-location": "/key"}`: func(f *File) {
+			f.Stdout = true
+			f.TLSKey = "/key"
+		},
 	} {
 		want := &File{LB: true, Resolver: "ipv6", Bind: netip.MustParseAddrPort("0.0.0.0:9999"), PushPeriod: time.Minute, Jitter: 5 * time.Second,
 			Generator: "dummy", TLSChain: "/etc/ssl/chain.pem", TLSKey: "/etc/ssl/key.pem"}
@@ -150,7 +173,7 @@ func FuzzFile(f *testing.F) {
 	f.Add(`{"backend-config": {"applications": [` + toJSON(app("shop")) + "]}}")
 	f.Fuzz(func(t *testing.T, text string) {
 		r := &report{}
-		if file, _ := parse(r, []byte(text)); r.err() == nil && (!file.Bind.IsValid() || file.LB && (file.PushPeriod <= 0 || file.Jitter+1 <= 0)) {
+		if file, _ := parse(r, []byte(text)); r.err() == nil && (!file.Bind.IsValid() || (file.LB && (file.PushPeriod <= 0 || file.Jitter+1 <= 0))) {
 			t.Errorf("parse accepted %+v, want an error for an invalid bind address, push period or jitter", file)
 		}
 	})

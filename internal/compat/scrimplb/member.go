@@ -59,8 +59,12 @@ func Listen(f *File, name string, keys []core.Secret, log *slog.Logger) (m *Memb
 		return nil, err
 	}
 	c := memberlist.DefaultLANConfig()
-	c.Name, c.Logger = name, slog.NewLogLogger(log.Handler(), slog.LevelDebug)
-	c.Delegate, c.Events, c.Alive, c.Conflict = &m.meta, &m.roster, &m.roster, &m.roster
+	c.Name = name
+	c.Logger = slog.NewLogLogger(log.Handler(), slog.LevelDebug)
+	c.Delegate = &m.meta
+	c.Events = &m.roster
+	c.Alive = &m.roster
+	c.Conflict = &m.roster
 	c.TCPTimeout = 5 * time.Second
 	c.DeadNodeReclaimTime = time.Second // a machine may return with a new address
 	if m.keyed {
@@ -78,7 +82,8 @@ func Listen(f *File, name string, keys []core.Secret, log *slog.Logger) (m *Memb
 		if err != nil {
 			return nil, fmt.Errorf("bind-address: %w", err)
 		}
-		c.AdvertiseAddr, c.AdvertisePort = ip.String(), int(f.Bind.Port())
+		c.AdvertiseAddr = ip.String()
+		c.AdvertisePort = int(f.Bind.Port())
 	}
 	sockets, err := memberlist.NewNetTransport(&memberlist.NetTransportConfig{BindAddrs: []string{f.Bind.Addr().String()}, BindPort: int(f.Bind.Port()), Logger: c.Logger})
 	if err != nil {
@@ -152,16 +157,19 @@ func (m *Member) seek(ctx context.Context) {
 	started := time.Now()
 	var visited time.Time
 	for ctx.Err() == nil {
-		addresses, alone := m.missing(time.Since(started)), m.alone()
+		addresses := m.missing(time.Since(started))
+		alone := m.alone()
 		if alone || time.Since(visited) >= visitEvery {
-			addresses, visited = append(addresses, m.seeds.list()...), time.Now()
+			addresses = append(addresses, m.seeds.list()...)
+			visited = time.Now()
 		}
 		var synced sync.Once
 		m.join(addresses, func(address string, err error) {
 			if ctx.Err() != nil {
 				return
 			}
-			if m.seeds.tried(address, err); err == nil && alone {
+			m.seeds.tried(address, err)
+			if err == nil && alone {
 				synced.Do(m.syncWithBalancers) // by now we have refuted stale state from an earlier process
 			}
 		})
@@ -178,7 +186,7 @@ func (m *Member) seek(ctx context.Context) {
 func (m *Member) missing(uptime time.Duration) (addresses []string) {
 	peers := m.roster.list(seekLost)
 	for _, p := range peers {
-		if !p.lost.IsZero() && (p.Type == typeBalancer || m.file.LB && len(p.Applications) > 0) {
+		if !p.lost.IsZero() && (p.Type == typeBalancer || (m.file.LB && len(p.Applications) > 0)) {
 			addresses = append(addresses, p.addr.String())
 		}
 	}

@@ -58,7 +58,8 @@ func TestBackendJoinsFromBucketAndStaysListedAfterExit(t *testing.T) {
 }
 
 func TestGossipKeyExcludesMembersWithoutIt(t *testing.T) {
-	key, other := core.Secret(bytes.Repeat([]byte{1}, 32)), core.Secret(bytes.Repeat([]byte{2}, 32))
+	key := core.Secret(bytes.Repeat([]byte{1}, 32))
+	other := core.Secret(bytes.Repeat([]byte{2}, 32))
 	lb := listen(t, "lb", File{LB: true}, key)
 	for i, keys := range [][]core.Secret{nil, {other}, {key, other}} {
 		name := fmt.Sprint("app", i)
@@ -127,7 +128,8 @@ func FuzzSeeds(f *testing.F) {
 	f.Add([]byte(`{"seeds":[{"address":"[::1]","port":"9999"},{"port":1}]}`))
 	f.Add([]byte("<html>"))
 	f.Fuzz(func(t *testing.T, text []byte) {
-		self, isDead := netip.MustParseAddrPort("10.0.0.1:7"), new(seeds).isDead
+		self := netip.MustParseAddrPort("10.0.0.1:7")
+		isDead := new(seeds).isDead
 		once := withSeed(text, self, isDead)
 		contains(t, string(once), `{"address":"10.0.0.1","port":"7"}`)
 		if twice := withSeed(once, self, isDead); !bytes.Equal(once, twice) {

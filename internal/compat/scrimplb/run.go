@@ -195,7 +195,7 @@ func (r *runner) stateDirectory() (dir string, remove func(), err error) {
 		use(r.state)
 		return dir, func() {}, err
 	}
-	if usual := config.DefaultState(); usual != "" && use(usual) || use(filepath.Join(filepath.Dir(r.file), "roost-state")) {
+	if usual := config.DefaultState(); (usual != "" && use(usual)) || use(filepath.Join(filepath.Dir(r.file), "roost-state")) {
 		return dir, func() {}, nil
 	}
 	r.log.Warn("no state directory, so weights and drains are lost when this process exits; set one with -state")

@@ -80,7 +80,7 @@ func (s *seeds) isDead(entry seed) bool {
 	address, ok := seedAddress(entry.Address, entry.Port)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return !ok || !s.silent[address].IsZero() && time.Since(s.silent[address]) > dropAfter
+	return !ok || (!s.silent[address].IsZero() && time.Since(s.silent[address]) > dropAfter)
 }
 
 // run polls the bucket until ctx is done. A balancer also keeps its own address listed there.
@@ -92,7 +92,9 @@ func (s *seeds) run(ctx context.Context, alone func() bool) {
 	var err error
 	for ctx.Err() == nil {
 		if failed := err != nil; failed || s.file.LB || alone() || time.Since(last) >= readEvery {
-			if last, err = time.Now(), s.refresh(ctx); err != nil && !failed && ctx.Err() == nil {
+			last = time.Now()
+			err = s.refresh(ctx)
+			if err != nil && !failed && ctx.Err() == nil {
 				s.log.Warn("failed to update the seeds in the bucket; retrying", "error", err)
 			} else if err == nil && failed {
 				s.log.Info("the seeds in the bucket are up to date again")

@@ -36,7 +36,8 @@ const maxChanges = 200
 // withoutEqualPools returns copies of two configurations without the pools that are identical in
 // both. Comparing a pool is much faster than describing it.
 func withoutEqualPools(was, now core.Config) (_, _ *core.Config) {
-	before, equal := make(map[core.PoolID]*core.Pool, len(was.Pools)), make(map[core.PoolID]bool, len(was.Pools))
+	before := make(map[core.PoolID]*core.Pool, len(was.Pools))
+	equal := make(map[core.PoolID]bool, len(was.Pools))
 	for i := range was.Pools {
 		before[was.Pools[i].ID] = &was.Pools[i]
 	}
@@ -123,7 +124,7 @@ const longList = 200
 
 // change describes how a value changed. For long lists it shows only removed and added items.
 func change(was, now string) string {
-	if len(was)+len(now) <= longList || !strings.HasPrefix(was, "[") && !strings.HasPrefix(now, "[") {
+	if len(was)+len(now) <= longList || (!strings.HasPrefix(was, "[") && !strings.HasPrefix(now, "[")) {
 		return was + " → " + now
 	}
 	items := func(list string) []string {

@@ -77,7 +77,8 @@ log: { level: debug }
 }
 
 func TestLongChangeListIsTruncated(t *testing.T) {
-	was, now := &core.Config{Pools: []core.Pool{{ID: "p"}}}, &core.Config{Pools: []core.Pool{{ID: "p"}}}
+	was := &core.Config{Pools: []core.Pool{{ID: "p"}}}
+	now := &core.Config{Pools: []core.Pool{{ID: "p"}}}
 	for i := range 1000 {
 		now.Pools[0].Intent.Nodes = append(now.Pools[0].Intent.Nodes, core.Node{ID: core.NodeID(fmt.Sprint(i))})
 	}
@@ -94,7 +95,8 @@ func TestLongListsShowOnlyTheDifference(t *testing.T) {
 		}
 		return parse(t, "routes: [ { name: r, match: { host: [ "+strings.Join(hosts, ", ")+" ] } } ]\npools: { p: { nodes: [ 127.0.0.1:1 ] } }\n")
 	}
-	was, now := file("a.example", "b.example"), file("b.example", "c.example", "d.example", "e.example", "f.example")
+	was := file("a.example", "b.example")
+	now := file("b.example", "c.example", "d.example", "e.example", "f.example")
 	want := []string{"route r: match.host 1002 → 1005, removed: a.example, added: c.example d.example e.example and 1 more"}
 	if got := Between(was, now); !slices.Equal(got, want) {
 		t.Errorf("Between = %q, want %q", got, want)

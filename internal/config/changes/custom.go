@@ -104,7 +104,8 @@ func renderSettings(r *core.Render) []setting {
 
 // tracingSettings lists the tracing settings, showing only fingerprints of values that may be secret.
 func tracingSettings(t *core.Tracing) []setting {
-	endpoint, headers := "off", ""
+	endpoint := "off"
+	headers := ""
 	if u, err := url.Parse(t.Endpoint); err == nil && t.Endpoint != "" {
 		endpoint = fmt.Sprintf("%s://%s%s (%s)", u.Scheme, u.Host, u.Path, core.Secret(t.Endpoint).Fingerprint())
 	}

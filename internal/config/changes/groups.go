@@ -48,7 +48,8 @@ func appendGroupSettings(s []setting, r *core.Route, known lookupTexts) []settin
 	var lookups, files, urls []string
 	for i := range r.Keys {
 		if l := r.Keys[i].Lookup; l != nil {
-			lookups, urls = append(lookups, r.Keys[i].Text+" in "+known.text(l)), append(urls, l.URL)
+			lookups = append(lookups, r.Keys[i].Text+" in "+known.text(l))
+			urls = append(urls, l.URL)
 			if l.File != "" {
 				files = append(files, l.File)
 			}
@@ -96,7 +97,8 @@ func movesText(p *core.Pool) string {
 	case m.Rate == 0:
 		return "off"
 	}
-	rate, every := "", "off"
+	rate := ""
+	every := "off"
 	if m.LimitsNew {
 		rate = fmt.Sprintf("rate %d/s, ", m.Rate)
 	}

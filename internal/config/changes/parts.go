@@ -48,7 +48,8 @@ func eachPart(c *core.Config, withNodes bool, visit func(part)) {
 			}
 		}
 	}
-	lookups, bodies := lookupTexts{}, map[string]string{}
+	lookups := lookupTexts{}
+	bodies := map[string]string{}
 	var route []setting
 	for _, r := range c.Routes {
 		route = append(t.appendSettings(route[:0], r), local("listeners", on[r.Name]), local("before the redirect of", before[r.Name]))
@@ -84,13 +85,17 @@ func eachPart(c *core.Config, withNodes bool, visit func(part)) {
 // sameSettings reports whether two pools differ at most in their names, nodes and pins.
 func sameSettings(a, b, scratch *core.Pool) bool {
 	*scratch = *b
-	scratch.ID, scratch.Intent.Nodes, scratch.Sources, scratch.Intent.Pins = a.ID, a.Intent.Nodes, a.Sources, a.Intent.Pins
+	scratch.ID = a.ID
+	scratch.Intent.Nodes = a.Intent.Nodes
+	scratch.Sources = a.Sources
+	scratch.Intent.Pins = a.Intent.Pins
 	return reflect.DeepEqual(a, scratch)
 }
 
 // eachPoolPart visits the parts of a pool, whose own settings are given.
 func (t tags) eachPoolPart(p *core.Pool, own []setting, withNodes bool, visit func(part)) {
-	pool, in := newPart("pool", string(p.ID), own), &p.Intent
+	pool := newPart("pool", string(p.ID), own)
+	in := &p.Intent
 	visit(pool)
 	loss := ""
 	if p.Settings.Keeps == core.KeepsSessions {

@@ -146,7 +146,7 @@ func (f *field) settingIn(v reflect.Value) setting {
 func (f *field) read(v reflect.Value, path []int) (text string, zero bool) {
 	switch {
 	case len(path) == 0:
-		return f.text(v), v.IsZero() || (v.Kind() == reflect.Slice || v.Kind() == reflect.Map) && v.Len() == 0
+		return f.text(v), v.IsZero() || ((v.Kind() == reflect.Slice || v.Kind() == reflect.Map) && v.Len() == 0)
 	case v.Kind() == reflect.Struct:
 		return f.read(v.Field(path[0]), path[1:])
 	case v.Kind() == reflect.Pointer && v.IsNil():

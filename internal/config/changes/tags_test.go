@@ -65,7 +65,8 @@ type laterAuth struct {
 func TestNewFieldAffectsTheDigestOnlyWhenNotZero(t *testing.T) {
 	partOf := func(v any) part { return newPart("pool", "p", tags{}.settings(v, poolSettings(&core.Pool{})...)) }
 	digestOfPart := func(p part) core.Digest { return digestOf(func(visit func(part)) { visit(p) }) }
-	released, zero := digestOfPart(partOf(&core.Pool{})), partOf(&laterPool{})
+	released := digestOfPart(partOf(&core.Pool{}))
+	zero := partOf(&laterPool{})
 	auth := laterAuth{map[string]core.Secret{"a": core.Secret("hush")}}
 	hidden := "[a=" + core.Secret("hush").Fingerprint() + "]"
 	seen := map[core.Digest]bool{released: true}
@@ -93,7 +94,7 @@ func TestNewFieldAffectsTheDigestOnlyWhenNotZero(t *testing.T) {
 			t.Errorf("the changes are %q, want %q", got, c.changes)
 		}
 		digest := digestOfPart(p)
-		if c.inDigest && seen[digest] || !c.inDigest && digest != released {
+		if (c.inDigest && seen[digest]) || (!c.inDigest && digest != released) {
 			t.Errorf("change %q: digest %v, want a new digest: %t (without the change it is %v)", c.changes, digest, c.inDigest, released)
 		}
 		seen[digest] = true

@@ -48,7 +48,8 @@ func wantChoice(t *testing.T, got Choice, node core.NodeRef, free bool) {
 }
 
 func TestKeyIsRememberedUntilItIsUnusedForTheLifetime(t *testing.T) {
-	m, k := newMemory("a", "b"), keyIn(0)
+	m := newMemory("a", "b")
+	k := keyIn(0)
 	wantChoice(t, m.Get(k, start), core.NoNode, true)
 	m.Put(k, 1, 0, start)
 	later := start.Add(lifetime).Add(-second)
@@ -78,7 +79,8 @@ func TestKeyWithoutRoomUsesTheTableAndEvictsNothing(t *testing.T) {
 	for n := range room {
 		m.Put(keyIn(n), 1, 0, start)
 	}
-	extra, later := keyIn(room), start.Add(lifetime/2)
+	extra := keyIn(room)
+	later := start.Add(lifetime / 2)
 	wantChoice(t, m.Get(extra, later), core.NoNode, false)
 	m.Put(extra, 0, 0, later)
 	for n := range room {
@@ -90,7 +92,9 @@ func TestKeyWithoutRoomUsesTheTableAndEvictsNothing(t *testing.T) {
 }
 
 func TestMemoryHoldsAHundredThousandKeys(t *testing.T) {
-	m, rnd, lost := newMemory("a", "b"), rand.New(rand.NewPCG(1, 1)), 0
+	m := newMemory("a", "b")
+	rnd := rand.New(rand.NewPCG(1, 1))
+	lost := 0
 	for range 100_000 {
 		k := core.KeyHash(rnd.Uint64())
 		if m.Put(k, 1, 0, start); m.Get(k, start).Node != 1 {
@@ -103,7 +107,8 @@ func TestMemoryHoldsAHundredThousandKeys(t *testing.T) {
 }
 
 func TestPutReturnsTheBytesThatAreNewToTheNode(t *testing.T) {
-	m, k := newMemory("a", "b"), keyIn(0)
+	m := newMemory("a", "b")
+	k := keyIn(0)
 	for i, turn := range []struct {
 		node       core.NodeRef
 		size, want int64
@@ -116,11 +121,14 @@ func TestPutReturnsTheBytesThatAreNewToTheNode(t *testing.T) {
 
 func TestLaterChoiceWinsDespiteDifferentClocks(t *testing.T) {
 	const ahead = 3600 * second
-	a, b, k := newMemory("x", "y"), newMemory("x", "y"), keyIn(0)
+	a := newMemory("x", "y")
+	b := newMemory("x", "y")
+	k := keyIn(0)
 	a.Put(k, 0, 0, start)
 	b.Put(k, 1, 0, start.Add(second).Add(ahead))
 	now := start.Add(2 * second)
-	fromA, fromB := a.Recent(lifetime, now), b.Recent(lifetime, now.Add(ahead))
+	fromA := a.Recent(lifetime, now)
+	fromB := b.Recent(lifetime, now.Add(ahead))
 	a.Merge(fromB, 0, now)
 	b.Merge(fromA, 0, now.Add(ahead))
 	wantChoice(t, a.Get(k, now), 1, false)
@@ -250,7 +258,8 @@ func (c *cluster) deliver(work Work, from, to *member) {
 		if gap.Peer == to.id {
 			f, _ := from.Begin(to.id, gap.Pool, c.now)
 			c.fetches++
-			batch, err := Response{}, errors.New("timeout")
+			batch := Response{}
+			err := errors.New("timeout")
 			if c.arrives() {
 				batch, err = to.Answer(f.Request, c.now)
 			}
@@ -268,11 +277,13 @@ func (c *cluster) byTable() (flags []bool) {
 
 func TestBalancersAgreeDespiteLossesAndRestarts(t *testing.T) {
 	for seed := range uint64(4) {
-		c, last := newCluster(seed, 3), map[core.KeyHash]core.NodeRef{}
+		c := newCluster(seed, 3)
+		last := map[core.KeyHash]core.NodeRef{}
 		c.loss = 0.1 * float64(seed)
 		for round := range 12 {
 			for range c.rnd.IntN(200) {
-				k, node := core.KeyHash(c.rnd.Uint64N(500)*0x9e3779b97f4a7c15), core.NodeRef(c.rnd.IntN(4))
+				k := core.KeyHash(c.rnd.Uint64N(500) * 0x9e3779b97f4a7c15)
+				node := core.NodeRef(c.rnd.IntN(4))
 				if _, seen := last[k]; !seen || c.rnd.IntN(2) == 0 {
 					c.members[int(k>>40)%3].Put(k, node, 0, c.now)
 					last[k] = node

@@ -12,7 +12,7 @@ import (
 
 // PlacesByLoad reports whether an unknown session, whose choice is c, may take the least loaded node.
 func (m Memory) PlacesByLoad(c Choice, setting core.NewKeys, now mono.Time) bool {
-	allowed := setting == core.NewKeysByLoad || setting == core.NewKeysAuto && m.table.Shared.Load()
+	allowed := setting == core.NewKeysByLoad || (setting == core.NewKeysAuto && m.table.Shared.Load())
 	return allowed && c.Free && now >= m.table.PlacesFrom
 }
 

@@ -103,7 +103,8 @@ func TestPlacesByLoad(t *testing.T) {
 func TestWithdrawnSessionIsUnknownOnAllBalancers(t *testing.T) {
 	m, _ := Of(newSessionPool(false))
 	peer, _ := Of(newSessionPool(false))
-	once, twice := keyIn(0), keyIn(1)+1
+	once := keyIn(0)
+	twice := keyIn(1) + 1
 	for _, k := range []core.KeyHash{once, twice, twice} {
 		m.Put(k, m.Propose(k, 1), 0, start)
 	}

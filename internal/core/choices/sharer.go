@@ -191,8 +191,10 @@ func (s *Sharer) Tick(now mono.Time, allReachable bool) (w Work) {
 		}
 	}
 	samePools := maps.EqualFunc(current, s.announced, func(_, _ uint64) bool { return true })
-	if !samePools || !maps.Equal(current, s.announced) && now.Sub(s.announcedAt) >= announceEvery {
-		s.announced, s.announcedAt, w.Announcement = current, now, current
+	if !samePools || (!maps.Equal(current, s.announced) && now.Sub(s.announcedAt) >= announceEvery) {
+		s.announced = current
+		s.announcedAt = now
+		w.Announcement = current
 	}
 	return w
 }
@@ -218,7 +220,7 @@ func (s *Sharer) Gaps(now mono.Time) (gaps []Gap) {
 		for _, p := range s.peers {
 			l := p.link(m)
 			_, remembers := p.announced[m.pool]
-			if !l.tried || remembers && !l.complete() && now.Sub(l.completeAt) >= requestAfter {
+			if !l.tried || (remembers && !l.complete() && now.Sub(l.completeAt) >= requestAfter) {
 				gaps = append(gaps, Gap{p.id, m.pool, l.have, l.cursor})
 			}
 		}

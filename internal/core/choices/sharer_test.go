@@ -34,7 +34,7 @@ func (c *cluster) closeGaps(t *testing.T, edit func(*Request)) (entries int) {
 		edit(&request)
 		sent, _ := from.Answer(request, c.now)
 		r, err := DecodeResponse(sent.Encode())
-		if err != nil || request.Paged && r.Len() > 2*perPage {
+		if err != nil || (request.Paged && r.Len() > 2*perPage) {
 			t.Fatalf("DecodeResponse returned %d entries and %v, want one page", r.Len(), err)
 		}
 		entries += r.Len()
@@ -68,7 +68,8 @@ func TestRepairTransfersOnlyLostUpdates(t *testing.T) {
 		{"peer of an earlier release", 500, 20, 0.01, func(r *Request) { *r = Request{Pool: r.Pool, MaxAge: r.MaxAge} }, false},
 	} {
 		t.Run(test.name, func(t *testing.T) {
-			c, rnd := newCluster(1, 2), rand.New(rand.NewPCG(2, 2))
+			c := newCluster(1, 2)
+			rnd := rand.New(rand.NewPCG(2, 2))
 			c.run(time.Second)
 			from, to := c.members[0], c.members[1]
 			var keys []core.KeyHash

@@ -114,7 +114,7 @@ func (t *Table) Merge(entries []byte, delay time.Duration, resend bool, life Lif
 				l.markChanged(e, key) // corrects the sender
 			}
 			oursIsLater := last.at().age(at) < age || l.hasUnsentMove(e, key, at)
-			if lead > 0 || lead == 0 && oursIsLater {
+			if lead > 0 || (lead == 0 && oursIsLater) {
 				continue
 			}
 		}

@@ -11,7 +11,8 @@ import (
 func TestLateUpdateDoesNotUndoAMoveThatIsUnsent(t *testing.T) {
 	const key, began = 0x1234_5678_9abc_def0, mono.Time(time.Hour)
 	life := Lifetime{Active: time.Hour, Kept: time.Hour}
-	failed, next := Node{Tag: 1}, Node{Tag: 2}
+	failed := Node{Tag: 1}
+	next := Node{Tag: 2}
 	for transit, want := range map[time.Duration]Node{200 * time.Millisecond: next, time.Minute: failed} {
 		var here, peer Table
 		peer.Put(key, failed, 0, life, began)

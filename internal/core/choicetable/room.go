@@ -44,7 +44,7 @@ func (t *Table) SetBudget(bytes *atomic.Int64) {
 // mayAdd reports whether the nth level may be added.
 func (t *Table) mayAdd(n int) bool {
 	budget := t.budget.Load()
-	return n < baseLevels || n < maxLevels && (budget == nil || budget.Load() >= bytesIn(n))
+	return n < baseLevels || (n < maxLevels && (budget == nil || budget.Load() >= bytesIn(n)))
 }
 
 // add adds the nth level, unless another goroutine has done so.
@@ -85,7 +85,7 @@ func (t *Table) victim(key uint64, life Lifetime, now tick) (in *level, victim *
 			if age >= life.Kept {
 				return l, &b.entries[i], s
 			}
-			if w := worth(s.marks(), age, life); victim == nil || w < least || w == least && age > was.at().age(now) {
+			if w := worth(s.marks(), age, life); victim == nil || w < least || (w == least && age > was.at().age(now)) {
 				in = l
 				victim = &b.entries[i]
 				was = s

@@ -274,7 +274,7 @@ func (l *level) move(e *entry, key uint64, node Node, detail uint16, now tick) {
 func (l *level) update(e *entry, key uint64, hint uint8, detail uint16, life Lifetime, now tick) {
 	last := e.load()
 	next := newState(last.at(), key, hint, detail)
-	if last.at().age(now) >= min(time.Second, life.Active/4) || next != last && next.marks() != last.marks() {
+	if last.at().age(now) >= min(time.Second, life.Active/4) || (next != last && next.marks() != last.marks()) {
 		e.state.Store(uint64(newState(now, key, hint, detail)))
 		l.markChanged(e, key)
 	} else if next != last {

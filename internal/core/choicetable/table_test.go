@@ -28,7 +28,8 @@ func TestTableGrowsWithItsKeys(t *testing.T) {
 	var table, replica Table
 	table.SetBudget(new(atomic.Int64))
 	replica.SetBudget(new(atomic.Int64))
-	rnd, life := rand.New(rand.NewPCG(1, 1)), sessionLifetime()
+	rnd := rand.New(rand.NewPCG(1, 1))
+	life := sessionLifetime()
 	var keys []uint64
 	for _, c := range []struct{ keys, kib, lost int }{{0, 0, 0}, {50, 9, 0}, {4000, 600, 0}, {100_000, 8800, 0}, {200_000, 8800, 19}} {
 		for len(keys) < c.keys {

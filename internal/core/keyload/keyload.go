@@ -115,7 +115,7 @@ func (c *Counters) CopyKey(from *Counters, tag Tag) {
 func (c *Counters) find(tag Tag) (*Counter, word) {
 	counter, w := search(c.fixed[:], tag)
 	if more := c.more.Load(); more != nil && (w.tag() != tag || w.free()) {
-		if other, v := search(*more, tag); v.tag() == tag && !v.free() || v.size() < w.size() {
+		if other, v := search(*more, tag); (v.tag() == tag && !v.free()) || v.size() < w.size() {
 			return other, v
 		}
 	}
@@ -137,7 +137,8 @@ func search(counters []Counter, tag Tag) (*Counter, word) {
 		if w.tag() == tag {
 			return &set[i], w
 		}
-		words[i], least = w, min(least, w.size()*ways+i)
+		words[i] = w
+		least = min(least, w.size()*ways+i)
 	}
 	return &set[least&(ways-1)], words[least&(ways-1)]
 }

@@ -47,7 +47,8 @@ func (p *pool) homes(k core.KeyHash) int { return p.Live.Keys.Get(keyload.Tag(k)
 
 func TestCountsAreNeverTooHigh(t *testing.T) {
 	for seed := range uint64(20) {
-		p, rnd := newPool(2), rand.New(rand.NewPCG(seed, 1))
+		p := newPool(2)
+		rnd := rand.New(rand.NewPCG(seed, 1))
 		keys := make([]core.KeyHash, 1+rnd.IntN(1000)) // up to four times as many as counters
 		for i := range keys {
 			keys[i] = core.KeyHash(rnd.Uint64())
@@ -80,7 +81,8 @@ func TestCountsAreNeverTooHigh(t *testing.T) {
 }
 
 func TestSequentialKeysAreNotConcurrentBesideHotOnes(t *testing.T) {
-	p, rnd := newPool(2), rand.New(rand.NewPCG(1, 2))
+	p := newPool(2)
+	rnd := rand.New(rand.NewPCG(1, 2))
 	for range 100 {
 		p.start(core.KeyHash(rnd.Uint64()), 10)
 		p.pass(keyload.SampleEvery, 10)
@@ -99,7 +101,8 @@ func TestSequentialKeysAreNotConcurrentBesideHotOnes(t *testing.T) {
 }
 
 func TestHotKeyGetsACounterAmongLongRequests(t *testing.T) {
-	p, rnd := newPool(2), rand.New(rand.NewPCG(1, 3))
+	p := newPool(2)
+	rnd := rand.New(rand.NewPCG(1, 3))
 	fill := func() {
 		for range 5000 {
 			p.start(core.KeyHash(rnd.Uint64()), 1)
@@ -197,7 +200,8 @@ func TestShortOverlapIsSoonForgotten(t *testing.T) {
 }
 
 func TestOverlapAtAnotherBalancerMakesAKeyConcurrent(t *testing.T) {
-	there, here := newPool(16), newPool(16)
+	there := newPool(16)
+	here := newPool(16)
 	var keys []keyload.Tag
 	for k := range keyload.Tag(10) {
 		keys = append(keys, k+1)

@@ -156,7 +156,8 @@ func (m *Meter) sample(counters []Counter, histories []history, load Pool) (used
 		if w.homes() == 0 {
 			*h = history{}
 		}
-		inFlight, within := float32(w.inFlight()), meanTime
+		inFlight := float32(w.inFlight())
+		within := meanTime
 		if overlaps {
 			h.extend(1)
 			m.noteOverlap(w.tag())

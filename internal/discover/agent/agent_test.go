@@ -50,16 +50,19 @@ func TestNodesAreAnnouncedThenDrainedThenRemoved(t *testing.T) {
 				l.Listings[0].Nodes[0].Addr == node.Addr && (core.AdminStateOf(l.Listings[0].Nodes[0].Holds) == core.AdminDraining) == drained
 		}
 	}
-	listed, reported := false, false
+	listed := false
+	reported := false
 	waittest.Receive(t, "the node's listing and its memory report", received, func(msg any) bool {
 		r, _ := msg.([]core.MemoryReport)
-		listed, reported = listed || lists(false)(msg), reported || len(r) == 1 && r[0] == core.MemoryReport{Pool: "fn", Node: "n", Used: 0.5}
+		listed = listed || lists(false)(msg)
+		reported = reported || (len(r) == 1 && r[0] == core.MemoryReport{Pool: "fn", Node: "n", Used: 0.5})
 		return listed && reported
 	})
 	stop()
 	drains, leaves := false, false // in any order
 	waittest.Receive(t, "the drained listing and the agent's leave message", received, func(msg any) bool {
-		drains, leaves = drains || lists(true)(msg), leaves || msg == any(control.State{Leaving: true})
+		drains = drains || lists(true)(msg)
+		leaves = leaves || msg == any(control.State{Leaving: true})
 		return drains && leaves
 	})
 	if err := <-ended; err != nil {

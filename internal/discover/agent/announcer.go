@@ -86,7 +86,8 @@ func (a *announcer) run(ctx context.Context, files <-chan reading, leave <-chan 
 			a.runPrograms()
 			a.probe(ctx, &probes, verdicts)
 		case <-leave:
-			files, leave = nil, nil
+			files = nil
+			leave = nil
 			a.take(reading{})
 		case <-tick:
 			if files != nil { // while leaving, services stay until the agent exits
@@ -112,7 +113,7 @@ func (a *announcer) applyProbeResults(v probeResult, more <-chan probeResult) {
 		// A service that this machine could never probe, such as one at an IPv6 address on a
 		// machine without IPv6, is marked down with that reason.
 		v.of.probing = false
-		if v.ok || !v.of.hasHealth && v.down != "" {
+		if v.ok || (!v.of.hasHealth && v.down != "") {
 			a.setHealth(v.of, v.down)
 		}
 		select {
@@ -125,17 +126,21 @@ func (a *announcer) applyProbeResults(v probeResult, more <-chan probeResult) {
 
 // take replaces the previous reading with r. Services missing from r start to drain.
 func (a *announcer) take(r reading) {
-	now, stay := time.Now(), map[*service]bool{}
+	now := time.Now()
+	stay := map[*service]bool{}
 	for _, conf := range r.services {
 		i := slices.IndexFunc(a.services, func(s *service) bool { return conflicts(&s.AgentService, &conf) && !stay[s] })
 		if i < 0 {
-			i, a.services = len(a.services), append(a.services, &service{since: now})
+			i = len(a.services)
+			a.services = append(a.services, &service{since: now})
 		}
 		s := a.services[i]
 		if !slices.Equal(s.Domains, conf.Domains) || s.Protocol != conf.Protocol {
 			s.since = now // otherwise an older service could take over a newer one's domain
 		}
-		s.AgentService, s.draining, stay[s] = conf, time.Time{}, true
+		s.AgentService = conf
+		s.draining = time.Time{}
+		stay[s] = true
 	}
 	for _, s := range a.services {
 		if !stay[s] && s.draining.IsZero() {
@@ -143,7 +148,8 @@ func (a *announcer) take(r reading) {
 			a.o.Log.Info("service is draining", "service", string(s.ID), "deadline", a.o.Drain)
 		}
 	}
-	a.mistakes, a.changed = r.mistakes, true
+	a.mistakes = r.mistakes
+	a.changed = true
 }
 
 func (a *announcer) dropDrained() {
@@ -177,7 +183,8 @@ func (a *announcer) probe(ctx context.Context, probes *sync.WaitGroup, verdicts 
 			s.probing = true
 			// Do not probe over loopback: balancers cannot reach a program that listens only there.
 			at := netip.AddrPortFrom(cmp.Or(s.Address.Addr(), a.local, a.host), s.Address.Port())
-			target, wasDown := &core.Target{Addr: at.String(), Settings: s.Health}, s.down != ""
+			target := &core.Target{Addr: at.String(), Settings: s.Health}
+			wasDown := s.down != ""
 			probes.Go(func() {
 				down, ok := a.confirm(ctx, target, &s.dialect, wasDown)
 				select {
@@ -194,7 +201,7 @@ func (a *announcer) probe(ctx context.Context, probes *sync.WaitGroup, verdicts 
 func (a *announcer) confirm(ctx context.Context, t *core.Target, dialect *probe.Dialect, wasDown bool) (down string, ok bool) {
 	for n := 1; ; n++ {
 		down, ok = a.check(ctx, t, dialect)
-		if !ok || (down != "") == wasDown || wasDown && n == rise || n == fall {
+		if !ok || (down != "") == wasDown || (wasDown && n == rise) || n == fall {
 			return down, ok
 		}
 		select {
@@ -213,7 +220,9 @@ func (a *announcer) setHealth(s *service, down string) {
 	if !s.hasHealth && down != "" && slices.ContainsFunc(a.services, s.displaces) {
 		return // it may be waiting for the draining service's port
 	}
-	s.hasHealth, s.down, a.changed = true, down, true
+	s.hasHealth = true
+	s.down = down
+	a.changed = true
 	if down != "" {
 		a.o.Log.Warn("service is down", "service", string(s.ID), "address", a.address(s), "reason", down)
 		return
@@ -262,7 +271,9 @@ func (a *announcer) announce() {
 		}
 		all = append(all, one)
 	}
-	a.changed, a.published, a.overdue = false, true, nil
+	a.changed = false
+	a.published = true
+	a.overdue = nil
 	if err := a.publish(control.Announcements{Services: append(all, a.mistakes...)}); err != nil {
 		a.o.Log.Error("failed to announce services; balancers keep the previous announcement", "error", err)
 	}

@@ -46,7 +46,8 @@ func startAnnouncer(t *testing.T) (faults *sync.Map, files chan reading, leave c
 			published <- strings.Join(strings.Fields(strings.Join(words, " ")), " ")
 			return nil
 		}}
-	files, leave = make(chan reading), make(chan struct{})
+	files = make(chan reading)
+	leave = make(chan struct{})
 	var running sync.WaitGroup
 	running.Go(func() { a.run(t.Context(), files, leave) })
 	t.Cleanup(running.Wait)

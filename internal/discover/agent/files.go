@@ -86,7 +86,8 @@ func (f *files) list(warn func(string)) (names []string) {
 
 func (f *files) read() reading {
 	r := reading{services: slices.Clone(f.o.Services)}
-	good, logged := map[string][]config.AgentService{}, map[string]bool{}
+	good := map[string][]config.AgentService{}
+	logged := map[string]bool{}
 	warn := func(text string) {
 		logged[text] = true
 		if !f.logged[text] {
@@ -134,12 +135,13 @@ func (f *files) read() reading {
 			r.services = append(r.services, s)
 		}
 	}
-	f.good, f.logged = good, logged
+	f.good = good
+	f.logged = logged
 	return r
 }
 
 // conflicts reports whether two services conflict. Otherwise, services with the same name on
 // different ports are two nodes of one service.
 func conflicts(a, b *config.AgentService) bool {
-	return a.ID == b.ID && (a.Address == b.Address || a.Command != nil && b.Command != nil)
+	return a.ID == b.ID && (a.Address == b.Address || (a.Command != nil && b.Command != nil))
 }

@@ -99,7 +99,8 @@ func reportMemory(ctx context.Context, o *Options, publish func([]core.MemoryRep
 	defer ticker.Stop()
 	for failures := memoryFailures - 1; ; { // at startup there is no report to preserve
 		if used, err := o.Memory(); err != nil {
-			if failures++; failures == memoryFailures {
+			failures++
+			if failures == memoryFailures {
 				o.Log.Warn("failed to read memory usage", "error", err)
 				report(unknown)
 			}

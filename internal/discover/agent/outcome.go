@@ -59,7 +59,8 @@ func (o *outcomes) run(ctx context.Context) {
 	var balancer core.MemberID
 	var services []core.ServiceID
 	var again <-chan time.Time
-	alone, wait := time.After(noBalancerWait), firstAskWait
+	alone := time.After(noBalancerWait)
+	wait := firstAskWait
 	for {
 		select {
 		case <-ctx.Done():
@@ -71,7 +72,10 @@ func (o *outcomes) run(ctx context.Context) {
 			if id == balancer {
 				continue
 			}
-			if balancer, alone, wait = id, nil, firstAskWait; id == "" {
+			balancer = id
+			alone = nil
+			wait = firstAskWait
+			if id == "" {
 				alone = time.After(noBalancerWait)
 			}
 		case services = <-o.announced:
@@ -94,7 +98,9 @@ func (o *outcomes) check(ctx context.Context, balancer core.MemberID, services [
 	if err != nil || json.Unmarshal(body, &all) != nil { // older releases do not support this query
 		return false
 	}
-	before, served, fine := o.logged, map[core.ServiceID]bool{}, true
+	before := o.logged
+	served := map[core.ServiceID]bool{}
+	fine := true
 	o.logged = map[string]bool{}
 	report := func(level slog.Level, message string, id core.ServiceID, name, value string) {
 		key := strings.Join([]string{message, string(id), value}, "\x00")

@@ -45,7 +45,9 @@ func (p *programs) run(wanted []core.Service) {
 		return
 	}
 	before := p.refused
-	p.wanted, p.refused, p.retryAt = wanted, map[core.ServiceID]string{}, time.Now().Add(retryEvery)
+	p.wanted = wanted
+	p.refused = map[core.ServiceID]string{}
+	p.retryAt = time.Now().Add(retryEvery)
 	defer p.services.Watch()
 	if p.apply(wanted) == nil {
 		return

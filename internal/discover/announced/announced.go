@@ -118,17 +118,21 @@ func (s *Services) logChanges(was, now []core.AnnouncedStatus) {
 		before[a.ID] = a
 	}
 	for _, a := range now {
-		old, name := before[a.ID], slog.String("service", string(a.ID))
+		old := before[a.ID]
+		name := slog.String("service", string(a.ID))
 		if len(a.Domains) > 0 {
-			if delete(before, a.ID); !slices.Equal(a.Domains, old.Domains) {
+			delete(before, a.ID)
+			if !slices.Equal(a.Domains, old.Domains) {
 				s.log.Info("announced service is served", name, "domains", a.Domains)
 			}
 		}
 		for _, n := range a.Nodes {
 			if !slices.Contains(old.Nodes, n) {
-				level, attrs := slog.LevelInfo, []any{name, "address", n.Address, "from", string(n.From)}
+				level := slog.LevelInfo
+				attrs := []any{name, "address", n.Address, "from", string(n.From)}
 				if n.Reason != "" {
-					level, attrs = slog.LevelWarn, append(attrs, "reason", n.Reason)
+					level = slog.LevelWarn
+					attrs = append(attrs, "reason", n.Reason)
 				}
 				s.log.Log(context.Background(), level, "announced node is "+n.State, attrs...)
 			}

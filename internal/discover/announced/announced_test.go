@@ -92,9 +92,11 @@ func TestServiceOutlivesItsLastAgent(t *testing.T) {
 		s, describe := serving(t)
 		ending := announcer("app1", "shop", true)
 		rejected := ending.Services[0]
-		rejected.Service, rejected.Protocol = "odd", "gopher"
+		rejected.Service = "odd"
+		rejected.Protocol = "gopher"
 		ending.Services = append(ending.Services, rejected)
-		ending.Services[0].Draining, ending.Services[1].Draining = 1, 1
+		ending.Services[0].Draining = 1
+		ending.Services[1].Draining = 1
 		s.Take([]core.Announcer{ending})
 		s.Take(nil)
 		began := time.Now()

@@ -29,7 +29,8 @@ type departure struct {
 
 // next returns the state after a change of the current announcements.
 func (a *announcers) next(current []core.Announcer, now time.Time) *announcers {
-	members, services := map[core.MemberID]bool{}, map[core.ServiceID]bool{}
+	members := map[core.MemberID]bool{}
+	services := map[core.ServiceID]bool{}
 	for _, c := range current {
 		members[c.Member.ID] = true
 		for i := range c.Services {

@@ -42,11 +42,13 @@ func markUnhealthy(a *core.AnnouncedStatus, pool *core.PoolStatus) {
 	if len(reasons) == 0 {
 		return
 	}
-	a.Nodes, a.State = slices.Clone(a.Nodes), "down"
+	a.Nodes = slices.Clone(a.Nodes)
+	a.State = "down"
 	for i := range a.Nodes {
 		n := &a.Nodes[i]
 		if reason := reasons[n.Address]; reason != "" && n.State != "down" {
-			n.State, n.Reason = "down", reason
+			n.State = "down"
+			n.Reason = reason
 		}
 		if n.State != "down" {
 			a.State = "served"

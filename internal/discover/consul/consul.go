@@ -122,7 +122,8 @@ func (s *Source) block(ctx context.Context, server rest.Server, client *rest.Cli
 	var index uint64
 	for {
 		limit := answerTime
-		if query.Del("index"); index > 0 {
+		query.Del("index")
+		if index > 0 {
 			query.Set("index", strconv.FormatUint(index, 10))
 			query.Set("wait", wait.String())
 			limit += wait + wait/16
@@ -156,7 +157,8 @@ func explain(server rest.Server, err error) error {
 
 // agent locates the Consul API, using the same environment variables as Consul's own client.
 func (s *Source) agent() (server rest.Server, err error) {
-	address, scheme := cmp.Or(s.env("CONSUL_HTTP_ADDR"), "127.0.0.1:8500"), "http"
+	address := cmp.Or(s.env("CONSUL_HTTP_ADDR"), "127.0.0.1:8500")
+	scheme := "http"
 	if secure, _ := strconv.ParseBool(s.env("CONSUL_HTTP_SSL")); secure {
 		scheme = "https"
 	}
@@ -165,7 +167,8 @@ func (s *Source) agent() (server rest.Server, err error) {
 	}
 	switch scheme {
 	case "unix":
-		server.URL, server.Socket = "http://consul", address
+		server.URL = "http://consul"
+		server.Socket = address
 	case "http", "https":
 		server.URL = scheme + "://" + strings.TrimSuffix(address, "/")
 	default:

@@ -194,7 +194,8 @@ func TestConsulEnvironmentVariablesAreUsed(t *testing.T) {
 func TestManySourcesStayBelowTheConnectionLimitOfTheAgent(t *testing.T) {
 	t.Parallel()
 	var mu sync.Mutex
-	open, most := 0, 0
+	open := 0
+	most := 0
 	server := httptest.NewUnstartedServer(&agent{index: 7, instances: list(instanceAt("10.0.0.2", 80, "")), changed: make(chan struct{})})
 	server.Config.ConnState = func(_ net.Conn, state http.ConnState) {
 		mu.Lock()
@@ -231,7 +232,7 @@ func TestListThatACLsHaveEmptiedIsAnError(t *testing.T) {
 		}))
 		server := rest.Server{URL: filtering.URL}
 		_, _, err := New(core.NodeSource{Name: "api"}, NewLimits()).ask(t.Context(), server, rest.New(server), nil, answerTime)
-		if (err != nil) != fails || fails && !strings.Contains(err.Error(), "service:read") {
+		if (err != nil) != fails || (fails && !strings.Contains(err.Error(), "service:read")) {
 			t.Errorf("ask with the visible instances %s = %v; want an error about the token: %v", instances, err, fails)
 		}
 		filtering.Close()

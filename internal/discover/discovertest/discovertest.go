@@ -54,7 +54,8 @@ func Follow(t *testing.T, s Source) *Followed {
 func (f *Followed) set(answer string, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.answer, f.err = answer, err
+	f.answer = answer
+	f.err = err
 	close(f.fresh)
 	f.fresh = make(chan struct{})
 }

@@ -100,7 +100,8 @@ func TestChangingSubsetsAddUpToTheWholeSet(t *testing.T) {
 		return all
 	}
 	var subsets, rollout sample
-	random, now := rand.New(rand.NewPCG(1, 1)), time.Unix(1, 0)
+	random := rand.New(rand.NewPCG(1, 1))
+	now := time.Unix(1, 0)
 	for i := range 200 {
 		now = now.Add(maxRefresh)
 		if got := subsets.complete(answer(random.Perm(12)[:sampleSize]), now); i >= 10 && len(got) != 12 {

@@ -148,7 +148,8 @@ func (s *Source) lookUpAddresses(ctx context.Context) (a nodelist.Answer, err er
 			a.Entries = append(a.Entries, nodelist.Entry{Address: address})
 		}
 	}
-	a.Entries, a.Expires = s.sample.complete(a.Entries, time.Now()), found.expires
+	a.Entries = s.sample.complete(a.Entries, time.Now())
+	a.Expires = found.expires
 	if len(a.Entries) == 0 {
 		a.Notes = []string{found.missing(s.conf.Name, "address")}
 	}
@@ -172,7 +173,8 @@ func (s *Source) lookUpServices(ctx context.Context) (a nodelist.Answer, err err
 	}
 	slices.SortStableFunc(all, func(a, b *dns.SRV) int { return cmp.Compare(a.Priority, b.Priority) })
 	a.Expires = found.expires
-	unhealthy, targets := *s.unhealthy.Load(), map[string][]netip.Addr{}
+	unhealthy := *s.unhealthy.Load()
+	targets := map[string][]netip.Addr{}
 	var failed error
 	for i, srv := range all {
 		if i > 0 && srv.Priority > all[i-1].Priority && slices.ContainsFunc(a.Entries, func(e nodelist.Entry) bool { return !unhealthy[e.Address] }) {
@@ -184,12 +186,15 @@ func (s *Source) lookUpServices(ctx context.Context) (a nodelist.Answer, err err
 		case err != nil && !refused && failed != nil:
 			return a, err // the server is probably down, so each further target would time out
 		case err != nil:
-			failed, addresses, expires = err, s.targets[srv.Target], maxRefresh
+			failed = err
+			addresses = s.targets[srv.Target]
+			expires = maxRefresh
 			a.Notes = append(a.Notes, fmt.Sprintf("%s keeps its last addresses, if any: %v", name, err))
 		case len(addresses) == 0:
 			a.Notes = append(a.Notes, fmt.Sprintf("%s is left out: it has no address in DNS", name))
 		}
-		a.Expires, targets[srv.Target] = min(a.Expires, expires), addresses
+		a.Expires = min(a.Expires, expires)
+		targets[srv.Target] = addresses
 		for _, ip := range addresses {
 			e := nodelist.Entry{Address: nodelist.Address(ip.String(), int(srv.Port)), Weight: int(srv.Weight)}
 			if len(addresses) == 1 && ports[srv.Target] == 1 {
@@ -198,10 +203,11 @@ func (s *Source) lookUpServices(ctx context.Context) (a nodelist.Answer, err err
 			a.Entries = append(a.Entries, e)
 		}
 	}
-	if failed != nil && len(a.Entries) == 0 || ctx.Err() != nil {
+	if (failed != nil && len(a.Entries) == 0) || ctx.Err() != nil {
 		return a, cmp.Or(failed, ctx.Err())
 	}
-	s.targets, a.Entries = targets, s.sample.complete(a.Entries, time.Now())
+	s.targets = targets
+	a.Entries = s.sample.complete(a.Entries, time.Now())
 	if len(all) == 0 {
 		a.Notes = []string{found.missing(s.conf.Name, "SRV record")}
 	}
@@ -233,7 +239,7 @@ func (s *Source) lookUpTarget(ctx context.Context, target string, extra []dns.RR
 func addresses(records []dns.RR, name string, kind uint16) (all []netip.Addr, expires time.Duration) {
 	expires = maxRefresh
 	for _, rr := range records {
-		if h := rr.Header(); h.Rrtype != kind || name != "" && !strings.EqualFold(h.Name, name) {
+		if h := rr.Header(); h.Rrtype != kind || (name != "" && !strings.EqualFold(h.Name, name)) {
 			continue
 		}
 		var ip net.IP
@@ -244,7 +250,8 @@ func addresses(records []dns.RR, name string, kind uint16) (all []netip.Addr, ex
 			ip = rr.AAAA
 		}
 		if addr, ok := netip.AddrFromSlice(ip); ok {
-			all, expires = append(all, addr.Unmap()), min(expires, time.Duration(rr.Header().Ttl)*time.Second)
+			all = append(all, addr.Unmap())
+			expires = min(expires, time.Duration(rr.Header().Ttl)*time.Second)
 		}
 	}
 	return all, max(expires, minRefresh)

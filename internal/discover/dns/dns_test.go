@@ -201,7 +201,8 @@ func TestSilentlyTruncatedAnswerIsRetriedOverTCP(t *testing.T) {
 		for i := 0; i < len(records) && (!udp || m.Len() < maxUDP-100); i += 2 {
 			srv, _ := dns.NewRR(records[i])
 			a, _ := dns.NewRR(records[i+1])
-			m.Answer, m.Extra = append(m.Answer, srv), append(m.Extra, a)
+			m.Answer = append(m.Answer, srv)
+			m.Extra = append(m.Extra, a)
 		}
 		if refuse && !udp {
 			w.Close()

@@ -45,7 +45,8 @@ func (s *Source) lookUp(ctx context.Context, name string, types ...uint16) (*ans
 	// systemd writes "." for an empty search list.
 	conf.Search = slices.DeleteFunc(conf.Search, func(domain string) bool { return domain == "." })
 	var refused error
-	expires, unknown := maxRefresh, true
+	expires := maxRefresh
+	unknown := true
 	for _, name := range conf.NameList(name) {
 		found := &answers{records: map[uint16]records{}, expires: maxRefresh}
 		var failures []error
@@ -60,7 +61,8 @@ func (s *Source) lookUp(ctx context.Context, name string, types ...uint16) (*ans
 			cancel()
 			if err != nil {
 				failures = append(failures, err)
-				found.records[kind], found.expires = records{failed: true}, min(found.expires, maxRefresh)
+				found.records[kind] = records{failed: true}
+				found.expires = min(found.expires, maxRefresh)
 				continue
 			}
 			var all []dns.RR
@@ -69,7 +71,9 @@ func (s *Source) lookUp(ctx context.Context, name string, types ...uint16) (*ans
 					all = append(all, rr)
 				}
 			}
-			found.records[kind], found.extra, any = records{all: all}, r.Extra, any || len(all) > 0
+			found.records[kind] = records{all: all}
+			found.extra = r.Extra
+			any = any || len(all) > 0
 			unknown = unknown && r.Rcode == dns.RcodeNameError
 			if len(all) == 0 {
 				expires = min(expires, missingTTL(r))
@@ -79,7 +83,7 @@ func (s *Source) lookUp(ctx context.Context, name string, types ...uint16) (*ans
 				found.expires = min(found.expires, time.Duration(rr.Header().Ttl)*time.Second)
 			}
 		}
-		if len(failures) == len(types) || len(failures) > 0 && !any {
+		if len(failures) == len(types) || (len(failures) > 0 && !any) {
 			err := fmt.Errorf("look up %s: %w", name, errors.Join(failures...))
 			if _, answered := errors.AsType[*refusal](err); !answered {
 				return nil, err

@@ -42,7 +42,7 @@ func (s *sample) complete(entries []nodelist.Entry, now time.Time) []nodelist.En
 	maps.DeleteFunc(s.seen, func(_ string, e seenEntry) bool { return now.Sub(e.at) > sampleMemory })
 	for _, e := range entries {
 		before, known := s.seen[e.Address]
-		s.changes = s.changes || known && before.at.Before(s.last)
+		s.changes = s.changes || (known && before.at.Before(s.last))
 		s.seen[e.Address] = seenEntry{e, now}
 	}
 	s.last = now

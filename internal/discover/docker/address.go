@@ -37,7 +37,7 @@ func ownNetworks() (all []netip.Prefix) {
 // Roost's own, or on the owner of a network.
 func (v *location) needsOthers(all []container) bool {
 	return slices.ContainsFunc(all, func(c container) bool {
-		return c.networkOwner() != "" || v.host == "" && len(v.directIPs(&c)) == 0
+		return c.networkOwner() != "" || (v.host == "" && len(v.directIPs(&c)) == 0)
 	})
 }
 
@@ -67,7 +67,7 @@ func (v *location) locate(running []container, hostname string) {
 
 // directIPs returns the addresses of c that all balancers can reach without a published port.
 func (v *location) directIPs(c *container) []netip.Addr {
-	if v.host != "" || v.reach != "" && !v.peersJoin {
+	if v.host != "" || (v.reach != "" && !v.peersJoin) {
 		return nil
 	}
 	return slices.DeleteFunc(c.ips(), func(ip netip.Addr) bool {

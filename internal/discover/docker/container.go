@@ -65,7 +65,7 @@ func (c *container) networkOwner() string {
 // usesNetworkOf reports whether owner is the networkOwner of c.
 func (c *container) usesNetworkOf(owner *container) bool {
 	reference := c.networkOwner()
-	return reference != "" && (owner.name() == reference || len(reference) >= shortID && strings.HasPrefix(owner.ID, reference))
+	return reference != "" && (owner.name() == reference || (len(reference) >= shortID && strings.HasPrefix(owner.ID, reference)))
 }
 
 // shareNetworks gives the networks and ports of their owners to the containers that use another's

@@ -71,7 +71,8 @@ func (s *Source) Follow(ctx context.Context, onAnswer func(nodelist.Answer)) err
 		host = ""
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	changed, ended := make(chan struct{}, 1), make(chan error, 2)
+	changed := make(chan struct{}, 1)
+	ended := make(chan error, 2)
 	signal := func() {
 		select {
 		case changed <- struct{}{}:
@@ -184,7 +185,7 @@ func (s *Source) daemon() (server rest.Server, host string, err error) {
 			return server, "", fmt.Errorf("read the certificates in DOCKER_CERT_PATH: %w", err)
 		}
 	}
-	if ip, err := netip.ParseAddr(u.Hostname()); err == nil && ip.IsLoopback() || u.Hostname() == "localhost" {
+	if ip, err := netip.ParseAddr(u.Hostname()); (err == nil && ip.IsLoopback()) || u.Hostname() == "localhost" {
 		return server, "", nil // such as a proxy for the socket
 	}
 	return server, u.Hostname(), nil

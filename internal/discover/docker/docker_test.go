@@ -37,7 +37,8 @@ type daemon struct {
 func (d *daemon) set(containers, event string) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.containers, d.events = containers, append(d.events, event)
+	d.containers = containers
+	d.events = append(d.events, event)
 	close(d.changed)
 	d.changed = make(chan struct{})
 }
@@ -45,12 +46,14 @@ func (d *daemon) set(containers, event string) {
 func (d *daemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	d.mu.Lock()
 	d.requests[r.Method+" "+r.URL.Path+" "+r.FormValue("filters")] = true
-	containers, from := d.containers, len(d.events)
+	containers := d.containers
+	from := len(d.events)
 	if d.unlabeled != "" && r.FormValue("filters") == "" {
 		containers = d.unlabeled
 	}
 	if d.cut && r.URL.Path != "/events" {
-		containers, d.cut = containers[:len(containers)/2], false
+		containers = containers[:len(containers)/2]
+		d.cut = false
 	}
 	d.mu.Unlock()
 	if r.URL.Path != "/events" {
@@ -64,7 +67,8 @@ func (d *daemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.(http.Flusher).Flush()
 	for {
 		d.mu.Lock()
-		events, changed := d.events[from:], d.changed
+		events := d.events[from:]
+		changed := d.changed
 		d.mu.Unlock()
 		for _, e := range events {
 			if strings.Contains(e, `"network"`) == strings.Contains(r.FormValue("filters"), `"network"`) {
@@ -84,7 +88,8 @@ func (d *daemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 // serve starts d on a temporary socket, and returns a source whose DOCKER_HOST points to it. toggle stops or restarts the server.
 func serve(t *testing.T, d *daemon, conf core.NodeSource) (s *Source, toggle func()) {
 	t.Helper()
-	d.changed, d.requests = make(chan struct{}), map[string]bool{}
+	d.changed = make(chan struct{})
+	d.requests = map[string]bool{}
 	dir, err := os.MkdirTemp("", "docker") // t.TempDir is too long for a socket
 	if err != nil {
 		t.Fatal(err)
@@ -143,7 +148,8 @@ func TestContainersFollowEvents(t *testing.T) {
 	toggle()
 	f.AwaitError("after the daemon stopped", "start Docker or Podman's socket, or set DOCKER_HOST")
 	d.mu.Lock()
-	d.containers, d.cut = list(bridgeContainer("api-4", "172.17.0.5", "Up", port80)), true
+	d.containers = list(bridgeContainer("api-4", "172.17.0.5", "Up", port80))
+	d.cut = true
 	d.mu.Unlock()
 	toggle()
 	f.Await("after a restart and a truncated response", "api-4=172.17.0.5:80")
@@ -191,7 +197,8 @@ func TestEventBurstsAreCoalesced(t *testing.T) {
 	s, _ := serve(t, d, core.NodeSource{Scheme: "docker", Name: "app=api"})
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	began, lists := time.Now(), 0
+	began := time.Now()
+	lists := 0
 	s.Follow(ctx, func(nodelist.Answer) {
 		if lists++; lists == 5 {
 			stop()

@@ -66,7 +66,8 @@ func (s *Source) watchContainers(ctx context.Context, client *rest.Client, chang
 // watchNetworks calls changed when any container joins or leaves a network, because it may be
 // Roost's own. These events need their own stream, as they do not carry the container's labels.
 func (s *Source) watchNetworks(ctx context.Context, client *rest.Client, changed func()) error {
-	soon, late := recheck{delay: usualStoreDelay}, recheck{delay: storeDelay}
+	soon := recheck{delay: usualStoreDelay}
+	late := recheck{delay: storeDelay}
 	return s.watch(ctx, client, map[string][]string{"type": {"network"}, "event": {"connect", "disconnect"}}, changed, func(event) {
 		soon.schedule(changed)
 		late.schedule(changed)
@@ -78,7 +79,8 @@ func (s *Source) watchNetworks(ctx context.Context, client *rest.Client, changed
 func (s *Source) watch(ctx context.Context, client *rest.Client, filter map[string][]string, changed func(), handle func(event)) error {
 	path := "/events?" + filters(filter)
 	for {
-		began, open := time.Now(), false
+		began := time.Now()
+		open := false
 		opened := func() { open = true; changed() }
 		// The listing that opened triggers covers any events before the stream began.
 		err := client.Stream(ctx, path, s.again, opened, func(text json.RawMessage) error {

@@ -126,8 +126,11 @@ func readKubeconfig(files []string) (merged kubeconfig, err error) {
 			u := &c.Users[i].User
 			resolve(&u.TokenFile, &u.Cert, &u.Key)
 		}
-		found, merged.Current = true, cmp.Or(merged.Current, c.Current)
-		merged.Contexts, merged.Clusters, merged.Users = append(merged.Contexts, c.Contexts...), append(merged.Clusters, c.Clusters...), append(merged.Users, c.Users...)
+		found = true
+		merged.Current = cmp.Or(merged.Current, c.Current)
+		merged.Contexts = append(merged.Contexts, c.Contexts...)
+		merged.Clusters = append(merged.Clusters, c.Clusters...)
+		merged.Users = append(merged.Users, c.Users...)
 	}
 	if !found {
 		return merged, fmt.Errorf("find Kubernetes: %w; run Roost in a pod, or set KUBECONFIG", missing)
@@ -143,7 +146,8 @@ func (s *Source) kubeconfig() (server rest.Server, namespace string, err error) 
 		return server, "", err
 	}
 	in := find(c.Contexts, c.Current).Context
-	at, account := find(c.Clusters, in.Cluster).Cluster, find(c.Users, in.User).User
+	at := find(c.Clusters, in.Cluster).Cluster
+	account := find(c.Users, in.User).User
 	if at.Server == "" {
 		return server, "", fmt.Errorf("%s has no server for its current context %q; run 'kubectl config use-context NAME'", file, c.Current)
 	}
@@ -164,7 +168,10 @@ func (s *Source) kubeconfig() (server rest.Server, namespace string, err error) 
 		err = cmp.Or(err, failed)
 		return pki.Text(found)
 	}
-	ca, cert, key, token := read(at.CA, at.CAData), read(account.Cert, account.CertData), read(account.Key, account.KeyData), read(account.TokenFile, "")
+	ca := read(at.CA, at.CAData)
+	cert := read(account.Cert, account.CertData)
+	key := read(account.Key, account.KeyData)
+	token := read(account.TokenFile, "")
 	if err != nil {
 		return server, "", fmt.Errorf("read a file referenced by %s: %w", file, err)
 	}

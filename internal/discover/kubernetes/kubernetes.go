@@ -139,7 +139,8 @@ func (s *Source) follow(ctx context.Context, client *rest.Client, namespace stri
 	scope := fmt.Sprintf("%s/%x", namespace, crc32.ChecksumIEEE(bytes.TrimSpace(s.authority)))
 	report := func() {
 		a := s.answer(slices)
-		a.Scope, a.Version = scope, s.versionOf(slices, version)
+		a.Scope = scope
+		a.Version = s.versionOf(slices, version)
 		onAnswer(a)
 	}
 	report()
@@ -147,7 +148,8 @@ func (s *Source) follow(ctx context.Context, client *rest.Client, namespace stri
 	query.Set("allowWatchBookmarks", "true")
 	query.Set("timeoutSeconds", strconv.Itoa(int(watchTime.Seconds())))
 	for watched := time.Duration(0); watched < listAgain; {
-		began, open := time.Now(), false
+		began := time.Now()
+		open := false
 		query.Set("resourceVersion", version)
 		err := client.Stream(ctx, path+query.Encode(), s.limit, func() { open = true }, func(text json.RawMessage) error {
 			var event struct {
@@ -176,7 +178,7 @@ func (s *Source) follow(ctx context.Context, client *rest.Client, namespace stri
 			return nil
 		})
 		// If the watch never opened, the server may be hung. The next list will detect that.
-		if rest.HasStatus(err, http.StatusGone) || err == nil && !open {
+		if rest.HasStatus(err, http.StatusGone) || (err == nil && !open) {
 			err = errGone
 		}
 		if err != nil {

@@ -47,7 +47,8 @@ func item(name, rest string, version int) string {
 // set changes a slice, or deletes it.
 func (c *cluster) set(name, rest string) {
 	c.change(func() {
-		kind, _ := "MODIFIED", c.slices[name]
+		kind := "MODIFIED"
+		_ = c.slices[name]
 		c.slices[name] = rest
 		if rest == "" {
 			kind = "DELETED"
@@ -79,7 +80,9 @@ func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.mu.Lock()
 	c.requests = append(c.requests, r.URL.Path+" "+r.FormValue("labelSelector"))
 	c.tokens[r.Header.Get("Authorization")] = true
-	status, from, hangs := c.status, len(c.events), c.hangs
+	status := c.status
+	from := len(c.events)
+	hangs := c.hangs
 	var items []string
 	for name, rest := range maps.All(c.slices) {
 		items = append(items, item(name, rest, 1))
@@ -105,7 +108,11 @@ func (c *cluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	for first := true; ; first = false {
 		c.mu.Lock()
-		events, changed, gone, cut, goneAsEvent := c.events[version:], c.changed, version < c.oldest, c.cut, c.goneAsEvent
+		events := c.events[version:]
+		changed := c.changed
+		gone := version < c.oldest
+		cut := c.cut
+		goneAsEvent := c.goneAsEvent
 		if len(events) > 0 {
 			c.cut = false
 		}
@@ -163,7 +170,8 @@ func serve(t *testing.T, c *cluster, conf core.NodeSource) (*Source, *httptest.S
 	}
 	host, port, _ := strings.Cut(server.Listener.Addr().String(), ":")
 	s := New(conf)
-	s.pod, s.env = dir, func(name string) string {
+	s.pod = dir
+	s.env = func(name string) string {
 		return map[string]string{"KUBERNETES_SERVICE_HOST": host, "KUBERNETES_SERVICE_PORT": port}[name]
 	}
 	return s, server
@@ -348,7 +356,8 @@ users: [ { name: roost, user: %s } ]
 
 func TestFilesInKubeconfigAreMerged(t *testing.T) {
 	t.Parallel()
-	first, second := filepath.Join(t.TempDir(), "first"), filepath.Join(t.TempDir(), "second")
+	first := filepath.Join(t.TempDir(), "first")
+	second := filepath.Join(t.TempDir(), "second")
 	for file, text := range map[string]string{
 		first: "current-context: eu\nclusters: [ { name: main, cluster: { server: 'http://first' } } ]",
 		second: `{ current-context: us, contexts: [ { name: eu, context: { cluster: main, user: roost, namespace: web } } ],

@@ -23,7 +23,8 @@ func (g *Guard) Accept(now time.Time, list []string, asked bool) bool {
 	ours := asked && len(list)+1 >= len(g.Accepted)
 	if 2*len(list) < len(g.Accepted) && !ours {
 		if !slices.Equal(list, g.unconfirmed) || g.since.IsZero() {
-			g.unconfirmed, g.since = list, now
+			g.unconfirmed = list
+			g.since = now
 			return false
 		}
 		if now.Sub(g.since) < ConfirmAfter {

@@ -7,7 +7,9 @@ import (
 
 func TestListThatLosesMostNodesNeedsConfirmation(t *testing.T) {
 	at := func(s int) time.Time { return time.Unix(int64(s), 0) }
-	all, few, other := []string{"a", "b", "c"}, []string{"a"}, []string{"b"}
+	all := []string{"a", "b", "c"}
+	few := []string{"a"}
+	other := []string{"b"}
 	g := Guard{Accepted: all}
 	for i, step := range []struct {
 		at        int

@@ -61,7 +61,7 @@ const maxName = 63
 // the address serves as the name. The end of an overlong name is replaced with a checksum.
 func Name(host string) string {
 	name := strings.ToLower(strings.TrimSuffix(host, "."))
-	isWord := func(r rune) bool { return 'a' <= r && r <= 'z' || '0' <= r && r <= '9' }
+	isWord := func(r rune) bool { return ('a' <= r && r <= 'z') || ('0' <= r && r <= '9') }
 	other := strings.ContainsFunc(name, func(r rune) bool { return !isWord(r) && !strings.ContainsRune("-_.", r) })
 	if name == "" || other || !isWord(rune(name[0])) {
 		return ""
@@ -126,12 +126,15 @@ func (e Entry) rank() int {
 
 // toNodes converts entries to nodes, sorted by name.
 func toNodes(entries []Entry) []core.Node {
-	heaviest, lightest := 0, math.MaxInt
+	heaviest := 0
+	lightest := math.MaxInt
 	for _, e := range entries {
-		heaviest, lightest = max(heaviest, e.Weight), min(lightest, e.Weight)
+		heaviest = max(heaviest, e.Weight)
+		lightest = min(lightest, e.Weight)
 	}
 	// named maps names to addresses; shared holds the names that several addresses use.
-	named, shared := map[string]string{}, map[string]bool{}
+	named := map[string]string{}
+	shared := map[string]bool{}
 	for _, e := range entries {
 		if other, known := named[e.Name]; known && other != e.Address {
 			shared[e.Name] = true

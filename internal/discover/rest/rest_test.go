@@ -69,9 +69,10 @@ func TestStreamReturnsWhenItsResponseEndsOrBreaks(t *testing.T) {
 		}
 	})
 	for path, want := range map[string]string{"/ends": "", "/cut": "", "/garbled": "read events: invalid character"} {
-		opened, events := 0, 0
+		opened := 0
+		events := 0
 		err := c.Stream(t.Context(), path, time.Minute, func() { opened++ }, func(json.RawMessage) error { events++; return nil })
-		if text := fmt.Sprint(err); opened != 1 || events != 1 || want == "" && err != nil || !strings.Contains(text, want) {
+		if text := fmt.Sprint(err); opened != 1 || events != 1 || (want == "" && err != nil) || !strings.Contains(text, want) {
 			t.Errorf("Stream(%s) opened %d times, with %d events and error %v; want 1, 1 and error %q (empty for none)", path, opened, events, err, want)
 		}
 	}

@@ -63,7 +63,8 @@ func Parse(text string) (URL, error) {
 		u.Begin, u.End = start+len(user)+1, start+at
 	}
 	if inBrackets(u.Hosts) { // fnlb's form is not a URL, so nothing is decoded
-		u.User, u.Password = user, password
+		u.User = user
+		u.Password = password
 		return u, nil
 	}
 	u.User, err = decode(scheme, user)
@@ -152,7 +153,7 @@ func strictPasswordEnd(scheme, rest string) (int, *Problem) {
 func isWellFormed(scheme, text string) bool {
 	hosts, path, query := splitHosts(text)
 	path = strings.TrimPrefix(path, "/")
-	if !areHosts(hosts) || strings.ContainsAny(path, "@#:") || scheme == "mysql" && path == "" || !strings.HasPrefix(scheme, "etcd") && strings.Contains(path, "/") {
+	if !areHosts(hosts) || strings.ContainsAny(path, "@#:") || (scheme == "mysql" && path == "") || (!strings.HasPrefix(scheme, "etcd") && strings.Contains(path, "/")) {
 		return false
 	}
 	if query == "" {
@@ -245,7 +246,9 @@ var parameters = []string{"user", "password", "host", "dbname", "database", "ser
 // characters is rejected as ambiguous. For MySQL and etcd such text has always been decoded, and
 // still is.
 func decode(scheme, text string) (string, *Problem) {
-	encoded, typed, raw := false, -1, strings.IndexAny(text, "@/?#")
+	encoded := false
+	typed := -1
+	raw := strings.IndexAny(text, "@/?#")
 	for i := 0; i < len(text); i++ {
 		if text[i] != '%' {
 			continue
@@ -279,5 +282,5 @@ func errMixed(text string, at int) *Problem {
 }
 
 func isHex(c byte) bool {
-	return '0' <= c && c <= '9' || 'a' <= c && c <= 'f' || 'A' <= c && c <= 'F'
+	return ('0' <= c && c <= '9') || ('a' <= c && c <= 'f') || ('A' <= c && c <= 'F')
 }

@@ -41,10 +41,12 @@ func TestPasswordIsParsedAsTyped(t *testing.T) {
 			t.Errorf("Parse(%q) failed: %v", text, err)
 			continue
 		}
-		if begin, end := got.Begin, got.End; begin < end != (got.Password != "") || !strings.HasPrefix(text[end:], "@"+got.Hosts) && !strings.HasPrefix(text[end:], got.Hosts) {
+		if begin, end := got.Begin, got.End; begin < end != (got.Password != "") || (!strings.HasPrefix(text[end:], "@"+got.Hosts) && !strings.HasPrefix(text[end:], got.Hosts)) {
 			t.Errorf("Parse(%q) locates the password at %d to %d, want the span that ends before the hosts, empty if there is no password", text, begin, end)
 		}
-		got.Scheme, got.Begin, got.End = "", 0, 0
+		got.Scheme = ""
+		got.Begin = 0
+		got.End = 0
 		if got != want {
 			t.Errorf("Parse(%q) =\n%+v, want\n%+v", text, got, want)
 		}
@@ -89,7 +91,7 @@ func FuzzStringRoundTrips(f *testing.F) {
 	f.Add("etcds", "u@server", ":")
 	f.Add("mysql", "", "tcp(a)/x")
 	f.Fuzz(func(t *testing.T, scheme, user, password string) {
-		if scheme != "postgres" && scheme != "mysql" && scheme != "etcd" && scheme != "etcds" || password == "" {
+		if (scheme != "postgres" && scheme != "mysql" && scheme != "etcd" && scheme != "etcds") || password == "" {
 			t.Skip("not a database URL with a password")
 		}
 		u := URL{Scheme: scheme, User: user, Password: password, Hosts: "a:1,b", Path: "/db", Query: "x=y"}

@@ -75,7 +75,7 @@ func programIndex(words []string) int {
 			}
 		case "env", "sudo", "doas", "nice", "ionice", "nohup", "exec":
 		default:
-			if i == 0 || !strings.HasPrefix(word, "-") && !strings.Contains(word, "=") && !takesWrapperValue(words[i-1]) {
+			if i == 0 || (!strings.HasPrefix(word, "-") && !strings.Contains(word, "=") && !takesWrapperValue(words[i-1])) {
 				return -1
 			}
 		}

@@ -86,7 +86,7 @@ func TestObstacles(t *testing.T) {
 		"podman-remote run app":                                   "its service",
 		"sudo docker run app":                                     "its user",
 	} {
-		if got := mustParse(t, command).Obstacle(); !strings.Contains(got, want) || want == "" && got != "" {
+		if got := mustParse(t, command).Obstacle(); !strings.Contains(got, want) || (want == "" && got != "") {
 			t.Errorf("Obstacle() of %q = %q, want %q", command, got, want)
 		}
 	}

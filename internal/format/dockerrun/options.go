@@ -58,7 +58,8 @@ func parseOptions(words []string) (o options, rest []string) {
 		case isBoolean(name), len(words) == 0, strings.HasPrefix(words[0], "--"): // the last covers boolean options of newer versions
 			value = "true"
 		default:
-			value, words = words[0], words[1:]
+			value = words[0]
+			words = words[1:]
 		}
 		o[name] = append(o[name], value)
 	}

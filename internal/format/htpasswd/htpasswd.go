@@ -55,7 +55,8 @@ func Parse(file []byte) (users []User, mistakes []Mistake) {
 		if first, seen := firstLine[user.Name]; !seen {
 			firstLine[user.Name] = number
 		} else if what == "" {
-			what, fix = fmt.Sprintf("the user is also in line %d", first), "remove one of the lines"
+			what = fmt.Sprintf("the user is also in line %d", first)
+			fix = "remove one of the lines"
 		}
 		if what != "" {
 			mistakes = append(mistakes, Mistake{number, what, fix})
@@ -97,7 +98,7 @@ func checkHash(hash string) (what, fix string) {
 	switch {
 	case strings.HasPrefix(hash, "$$2"):
 		return "the hash has doubled dollar signs", "write each $ once; only Compose files need $$"
-	case len(parts) < 2 || parts[0] != "" || parts[1] != "2y" && parts[1] != "2b" && parts[1] != "2a":
+	case len(parts) < 2 || parts[0] != "" || (parts[1] != "2y" && parts[1] != "2b" && parts[1] != "2a"):
 		return "the password is " + otherKind(hash) + ", but only bcrypt is supported", setPassword
 	case len(parts) != 4 || len(parts[2]) != 2 || strings.Trim(parts[2], "0123456789") != "" ||
 		len(parts[3]) != 53 || strings.ContainsFunc(parts[3], isNotBase64):
@@ -110,7 +111,7 @@ func checkHash(hash string) (what, fix string) {
 }
 
 func isNotBase64(c rune) bool {
-	return c != '.' && c != '/' && (c > unicode.MaxASCII || !unicode.IsLetter(c) && !unicode.IsDigit(c))
+	return c != '.' && c != '/' && (c > unicode.MaxASCII || (!unicode.IsLetter(c) && !unicode.IsDigit(c)))
 }
 
 // otherKind describes a hash that is not bcrypt.

@@ -61,7 +61,8 @@ func floorPercent(share float64) float64 { return math.Floor(share*1000+1e-6) / 
 // PercentClamped formats a share with the given number of decimals. It prints 0 and 100 only for
 // shares of exactly 0 and 1.
 func PercentClamped(share float64, decimals int) string {
-	p, step := share*100, math.Pow10(-decimals)
+	p := share * 100
+	step := math.Pow10(-decimals)
 	if share > 0 && share < 1 {
 		p = min(max(p, step), 100-step)
 	}

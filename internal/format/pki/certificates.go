@@ -76,7 +76,7 @@ func PEM(certs []*x509.Certificate) []byte {
 // appends to a TRUSTED CERTIFICATE.
 func (b *Block) certificate() (c *x509.Certificate, settings []byte, err error) {
 	var whole asn1.RawValue
-	if settings, err = asn1.Unmarshal(b.DER, &whole); err != nil || len(settings) > 0 && !strings.Contains(b.Label, "TRUSTED") {
+	if settings, err = asn1.Unmarshal(b.DER, &whole); err != nil || (len(settings) > 0 && !strings.Contains(b.Label, "TRUSTED")) {
 		return nil, nil, b.errorf("the certificate is damaged")
 	}
 	if c, err = x509.ParseCertificate(whole.FullBytes); err != nil {

@@ -77,13 +77,14 @@ var errUnknownFormat = errors.New("it contains neither PEM (-----BEGIN ...) nor 
 func splitBlocks(file []byte) (blocks []Block, err error) {
 	line := 1
 	for len(file) > 0 {
-		text, der := file, []byte(nil)
+		text := file
+		der := []byte(nil)
 		for i := 0; i < len(file); i++ {
 			next := bytes.IndexByte(file[i:], sequence)
 			if next < 0 {
 				break
 			}
-			if i += next; i == 0 || i+1 < len(file) && file[i+1] > 0x80 { // in text, no such byte follows a '0'
+			if i += next; i == 0 || (i+1 < len(file) && file[i+1] > 0x80) { // in text, no such byte follows a '0'
 				if der = derSequence(file[i:]); der != nil {
 					text = file[:i]
 					break
@@ -94,7 +95,8 @@ func splitBlocks(file []byte) (blocks []Block, err error) {
 		if err != nil {
 			return nil, err
 		}
-		blocks, line = append(blocks, found...), line+lines
+		blocks = append(blocks, found...)
+		line = line + lines
 		if der != nil {
 			b := Block{DER: der}
 			if len(blocks) > 0 {
@@ -161,7 +163,8 @@ func pemBlocks(text []byte, line int) (blocks []Block, lines int, err error) {
 			if at[2] < 0 { // marker's second, lenient form matched
 				at = append(at[:2], at[6:]...)
 			}
-			begins, label := l[at[2]]|0x20 == 'b', strings.ToUpper(string(l[at[4]:at[5]]))
+			begins := l[at[2]]|0x20 == 'b'
+			label := strings.ToUpper(string(l[at[4]:at[5]]))
 			if l = l[at[1]:]; len(bytes.Trim(l, "- \t")) == 0 {
 				l = nil // ignore extra hyphens
 			}
@@ -169,7 +172,8 @@ func pemBlocks(text []byte, line int) (blocks []Block, lines int, err error) {
 			case begins && open != nil:
 				return nil, 0, fmt.Errorf("line %d of the file: BEGIN %s has no END before the next one begins in line %d: it was cut off, or a line is damaged", open.Line, open.Label, line)
 			case begins:
-				open, body = &Block{Line: line, Label: label}, nil
+				open = &Block{Line: line, Label: label}
+				body = nil
 			case open == nil:
 				return nil, 0, fmt.Errorf("line %d of the file: END %s has no BEGIN before it: the beginning is missing, or damaged", line, label)
 			default:
@@ -178,7 +182,8 @@ func pemBlocks(text []byte, line int) (blocks []Block, lines int, err error) {
 				if !ok && len(body) > 0 {
 					return nil, 0, fmt.Errorf("line %d of the file: characters are missing in this %s", open.Line, open.Label)
 				}
-				blocks, open = append(blocks, *open), nil
+				blocks = append(blocks, *open)
+				open = nil
 			}
 		}
 	}
@@ -241,7 +246,7 @@ func (b *Block) kind() kind {
 		return pgpKey
 	case has("SSH"):
 		return sshKey
-	case has("PKCS") && has("7") || b.Label == "CMS":
+	case (has("PKCS") && has("7")) || b.Label == "CMS":
 		return pkcs7
 	case has("CRL"):
 		return revocations

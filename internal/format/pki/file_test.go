@@ -78,7 +78,8 @@ func der(t testing.TB, file []byte) (all [][]byte) {
 		if b == nil {
 			return all
 		}
-		all, file = append(all, b.Bytes), rest
+		all = append(all, b.Bytes)
+		file = rest
 	}
 }
 
@@ -94,7 +95,8 @@ func TestKeyPairIsReadInAnyEncoding(t *testing.T) {
 		t.Fatal(err)
 	}
 	block := func(label string, der []byte) []byte { return pem.EncodeToMemory(&pem.Block{Type: label, Bytes: der}) }
-	certs, keys := encodings(), encodings()
+	certs := encodings()
+	keys := encodings()
 	for name, form := range map[string][]byte{
 		"DER":                      join(leaf.Cert.Raw, root.Cert.Raw),
 		"DER after PEM":            join(leaf.PEM, root.Cert.Raw),
@@ -137,7 +139,10 @@ func TestKeyPairIsReadInAnyEncoding(t *testing.T) {
 }
 
 func TestCAKeyIsNotMistakenForServerKey(t *testing.T) {
-	signer := pkitest.New(t, "root").Issue(t, func(c *x509.Certificate) { c.IsCA, c.BasicConstraintsValid = true, true }, "signer")
+	signer := pkitest.New(t, "root").Issue(t, func(c *x509.Certificate) {
+		c.IsCA = true
+		c.BasicConstraintsValid = true
+	}, "signer")
 	key := must(x509.ParsePKCS8PrivateKey(der(t, signer.KeyPEM)[0]))
 	server := pkitest.New(t, "x").Issue(t, nil, "a.example")
 	raw := must(x509.CreateCertificate(rand.Reader, server.Cert, signer.Cert, server.Cert.PublicKey, key))
@@ -225,7 +230,8 @@ func must[T any](b T, err error) T {
 
 func TestAuthoritiesThatOpenSSLDistrustsAreNotTrusted(t *testing.T) {
 	a := pkitest.New(t, "a")
-	server, email := asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 3, 1}, asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 3, 4}
+	server := asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 3, 1}
+	email := asn1.ObjectIdentifier{1, 3, 6, 1, 5, 5, 7, 3, 4}
 	type settings struct {
 		Trusted  []asn1.ObjectIdentifier `asn1:"optional,omitempty"`
 		Rejected []asn1.ObjectIdentifier `asn1:"optional,omitempty,tag:0"`
@@ -242,7 +248,7 @@ func TestAuthoritiesThatOpenSSLDistrustsAreNotTrusted(t *testing.T) {
 		{settings{Rejected: []asn1.ObjectIdentifier{email}, Alias: "a"}, true},
 	} {
 		file := pem.EncodeToMemory(&pem.Block{Type: "TRUSTED CERTIFICATE", Bytes: join(a.Cert.Raw, must(asn1.Marshal(x.settings)))})
-		if all, err := pki.Certificates(file); (err == nil) != x.trusted || x.trusted && !all[0].Equal(a.Cert) {
+		if all, err := pki.Certificates(file); (err == nil) != x.trusted || (x.trusted && !all[0].Equal(a.Cert)) {
 			t.Errorf("Certificates with trust settings %+v returned %d certificates, error %v; want trusted: %t", x.settings, len(all), err, x.trusted)
 		}
 	}

@@ -49,7 +49,7 @@ func VerifyKeys(file []byte) (keys []VerifyKey, skipped []string, err error) {
 // PEM block.
 func isJSON(text []byte) bool {
 	return bytes.HasPrefix(text, []byte("{")) ||
-		!bytes.Contains(text, []byte("-----BEGIN ")) && (bytes.HasPrefix(text, []byte("[")) || bytes.Contains(text, []byte(`"kty"`)))
+		(!bytes.Contains(text, []byte("-----BEGIN ")) && (bytes.HasPrefix(text, []byte("[")) || bytes.Contains(text, []byte(`"kty"`))))
 }
 
 func pemKeys(file []byte) ([]VerifyKey, error) {

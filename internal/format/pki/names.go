@@ -56,7 +56,7 @@ func SPIFFE(uri string) (id string, ok bool) {
 // upper is set, in a path segment.
 func invalidRune(upper bool) func(rune) bool {
 	return func(c rune) bool {
-		plain := 'a' <= c && c <= 'z' || '0' <= c && c <= '9' || c == '.' || c == '-' || c == '_'
+		plain := ('a' <= c && c <= 'z') || ('0' <= c && c <= '9') || c == '.' || c == '-' || c == '_'
 		return !plain && (!upper || c < 'A' || c > 'Z')
 	}
 }

@@ -128,7 +128,8 @@ func readChain(file []byte) ([]chainCert, error) {
 			case err == nil:
 				chain = append(chain, chainCert{c.Raw, c, settings})
 			case looksLikeCertificate(b.DER):
-				chain, unused = append(chain, chainCert{raw: b.DER}), errors.Join(unused, err)
+				chain = append(chain, chainCert{raw: b.DER})
+				unused = errors.Join(unused, err)
 			default:
 				return nil, err
 			}
@@ -172,7 +173,8 @@ func orderChain(chain []chainCert, first int) [][]byte {
 	signers := map[string]int{}
 	for i := len(chain) - 1; i >= 0; i-- {
 		if c := chain[i].cert; c != nil {
-			signers[name(c.RawSubject, nil)], signers[name(c.RawSubject, c.SubjectKeyId)] = i, i
+			signers[name(c.RawSubject, nil)] = i
+			signers[name(c.RawSubject, c.SubjectKeyId)] = i
 		}
 	}
 	var all [][]byte

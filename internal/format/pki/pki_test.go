@@ -22,7 +22,8 @@ import (
 
 func TestStapleMustMatchCertificateAndBeCurrent(t *testing.T) {
 	ca := pkitest.New(t, "ca")
-	leaf, other := ca.Issue(t, nil, "a.example"), ca.Issue(t, nil, "b.example")
+	leaf := ca.Issue(t, nil, "a.example")
+	other := ca.Issue(t, nil, "b.example")
 	from := time.Date(2026, 11, 1, 0, 0, 0, 0, time.UTC)
 	until := from.AddDate(0, 0, 7)
 	good := leaf.Staple(t, pkitest.Good, from, until)
@@ -36,7 +37,7 @@ func TestStapleMustMatchCertificateAndBeCurrent(t *testing.T) {
 		}
 	}
 	for at, want := range map[time.Time]string{from.Add(-time.Second): "not valid before 2026-11-01", from: "", until: "", until.Add(time.Second): "expired on 2026-11-08"} {
-		if err := s.Stale(at); err == nil && want != "" || err != nil && (want == "" || !strings.Contains(err.Error(), want)) {
+		if err := s.Stale(at); (err == nil && want != "") || (err != nil && (want == "" || !strings.Contains(err.Error(), want))) {
 			t.Errorf("Stale(%v) = %v, want error text %q", at, err, want)
 		}
 	}
@@ -105,7 +106,7 @@ func TestSPIFFEIDsAreParsedStrictly(t *testing.T) {
 		"spiffe://a/" + strings.Repeat("b", 2048-len("spiffe://a/")): "a/" + strings.Repeat("b", 2048-len("spiffe://a/")),
 		"spiffe://a/" + strings.Repeat("b", 2049-len("spiffe://a/")): "",
 	} {
-		if id, ok := pki.SPIFFE(uri); id != want && (ok || want != "") || ok != (want != "") {
+		if id, ok := pki.SPIFFE(uri); (id != want && (ok || want != "")) || ok != (want != "") {
 			t.Errorf("SPIFFE(%.80q) = %.80q, %t; want %.80q, %t", uri, id, ok, want, want != "")
 		}
 	}
@@ -192,7 +193,8 @@ func TestNodeCertificateIsVerifiedAgainstServerNameOrHost(t *testing.T) {
 	old := func(c *x509.Certificate) {
 		c.NotBefore, c.NotAfter = time.Now().AddDate(0, -2, 0), time.Now().AddDate(0, -1, 0)
 	}
-	named, byIP := ca.Issue(t, nil, "app.internal"), ca.Issue(t, nil, "10.0.0.1", "2001:db8::1", "localhost")
+	named := ca.Issue(t, nil, "app.internal")
+	byIP := ca.Issue(t, nil, "10.0.0.1", "2001:db8::1", "localhost")
 	trusts := core.NodeTLS{CA: ca.PEM, MinVersion: tls.VersionTLS12}
 	with := func(change func(*core.NodeTLS)) core.NodeTLS {
 		n := trusts
@@ -236,7 +238,7 @@ func TestNodeCertificateIsVerifiedAgainstServerNameOrHost(t *testing.T) {
 			if err != nil {
 				err = pki.Explain(err)
 			}
-			if err == nil && c.want != "" || err != nil && (c.want == "" || !strings.Contains(err.Error(), c.want)) {
+			if (err == nil && c.want != "") || (err != nil && (c.want == "" || !strings.Contains(err.Error(), c.want))) {
 				t.Errorf("handshake error = %v, want error text %q", err, c.want)
 			}
 			if sni != c.sni {
@@ -279,7 +281,7 @@ func FuzzTicketKey(f *testing.F) {
 	f.Add(make([]byte, 48))
 	f.Fuzz(func(t *testing.T, file []byte) {
 		key, err := pki.TicketKey(file)
-		if err == nil && (len(file) != 48 && len(file) != 80 || key == [32]byte{}) {
+		if err == nil && ((len(file) != 48 && len(file) != 80) || key == [32]byte{}) {
 			t.Errorf("TicketKey of %d bytes = %x, want a nonzero key, and only from 48 or 80 bytes", len(file), key)
 		}
 	})
@@ -303,8 +305,10 @@ func FuzzSPIFFE(f *testing.F) {
 
 // A node may list only its root CA in the handshake, and still trust the intermediate CA that signed our certificate.
 func TestClientCertificateIsSentWhicheverAuthoritiesTheNodeNames(t *testing.T) {
-	root, intermediate := pkitest.New(t, "root"), pkitest.New(t, "intermediate")
-	ours, node := intermediate.Issue(t, nil, "proxy"), config(root.Issue(t, nil, "node"))
+	root := pkitest.New(t, "root")
+	intermediate := pkitest.New(t, "intermediate")
+	ours := intermediate.Issue(t, nil, "proxy")
+	node := config(root.Issue(t, nil, "node"))
 	var received []*x509.Certificate
 	node.ClientAuth, node.ClientCAs = tls.RequestClientCert, root.Pool()
 	node.VerifyConnection = func(s tls.ConnectionState) error {

@@ -27,7 +27,8 @@ func FuzzRevocationLists(f *testing.F) {
 
 func TestRevocationListIsMatchedBySignature(t *testing.T) {
 	ca := pkitest.New(t, "devices")
-	stolen, good := ca.Issue(t, nil, "stolen"), ca.Issue(t, nil, "good")
+	stolen := ca.Issue(t, nil, "stolen")
+	good := ca.Issue(t, nil, "good")
 	// The same CA, with its name as a UTF8String instead of a PrintableString.
 	respelled := *ca
 	respelled.Cert = new(*ca.Cert)
@@ -35,7 +36,8 @@ func TestRevocationListIsMatchedBySignature(t *testing.T) {
 	if bytes.Equal(respelled.Cert.RawSubject, ca.Cert.RawSubject) {
 		t.Fatal("setup: the CA's name is not encoded as a PrintableString")
 	}
-	list, namesake := respelled.Revoke(t, stolen.Cert), pkitest.New(t, "devices")
+	list := respelled.Revoke(t, stolen.Cert)
+	namesake := pkitest.New(t, "devices")
 	for name, c := range map[string]struct {
 		file []byte
 		cas  []*x509.Certificate

@@ -99,7 +99,7 @@ func TestParseHeaders(t *testing.T) {
 		}
 		for n := range len(c.b) {
 			var h Header
-			if whole, err := Parse(c.b[:n], &h); whole || err != nil && err != c.err {
+			if whole, err := Parse(c.b[:n], &h); whole || (err != nil && err != c.err) {
 				t.Fatalf("%s: Parse of the first %d bytes = %t, %v; want false, with no error or the final one (%v)", c.name, n, whole, err, c.err)
 			}
 		}
@@ -135,18 +135,21 @@ func TestAppendedHeadersRoundTrip(t *testing.T) {
 	} {
 		want := Header{}
 		if in.Src.IsValid() && in.Dst.IsValid() {
-			want.Src, want.Dst = netip.AddrPortFrom(in.Src.Addr().Unmap(), in.Src.Port()), in.Dst
+			want.Src = netip.AddrPortFrom(in.Src.Addr().Unmap(), in.Src.Port())
+			want.Dst = in.Dst
 		}
 		var h1, h2 Header
 		b := AppendV1([]byte("before"), &in)[len("before"):]
 		whole, err := Parse(string(b), &h1)
-		want.Version, want.Size = 1, len(b)
+		want.Version = 1
+		want.Size = len(b)
 		if !whole || err != nil || h1 != want {
 			t.Errorf("Parse(%q) = %t, %v with header %+v; want %+v", b, whole, err, h1, want)
 		}
 		b = AppendV2([]byte("before"), &in)[len("before"):]
 		whole, err = Parse(string(b), &h2)
-		want.Version, want.Size = 2, len(b)
+		want.Version = 2
+		want.Size = len(b)
 		if !whole || err != nil || h2 != want {
 			t.Errorf("Parse(%q) = %t, %v with header %+v; want %+v", b, whole, err, h2, want)
 		}
@@ -202,7 +205,8 @@ func TestHeadersAllocateNothing(t *testing.T) {
 	if budgettest.Delegate(t) {
 		return
 	}
-	one, two := "PROXY TCP6 2001:db8::1 2001:db8::2 12345 443\r\n", summed(0x21, v6, tlv(2, "a.example"))
+	one := "PROXY TCP6 2001:db8::1 2001:db8::2 12345 443\r\n"
+	two := summed(0x21, v6, tlv(2, "a.example"))
 	buf := make([]byte, 0, MaxHeader)
 	var h Header
 	if n := testing.AllocsPerRun(100, func() {

@@ -18,7 +18,8 @@ func parseV1(b string, h *Header) (whole bool, err error) {
 		return false, ErrFormat
 	}
 	line := b[len("PROXY ") : end-1]
-	h.Version, h.Size = 1, end+1
+	h.Version = 1
+	h.Size = end + 1
 	family, rest, more := strings.Cut(line, " ")
 	if family == "UNKNOWN" {
 		return true, nil
@@ -39,7 +40,7 @@ func parseV1(b string, h *Header) (whole bool, err error) {
 func addrPort(family, addr, port string) (netip.AddrPort, bool) {
 	a, err := netip.ParseAddr(addr)
 	p, ok := parsePort(port)
-	ok = ok && err == nil && a.Zone() == "" && (family == "TCP4" && a.Is4() || family == "TCP6" && a.Is6())
+	ok = ok && err == nil && a.Zone() == "" && ((family == "TCP4" && a.Is4()) || (family == "TCP6" && a.Is6()))
 	return netip.AddrPortFrom(a.Unmap(), p), ok
 }
 
@@ -48,7 +49,7 @@ func parsePort(s string) (uint16, bool) {
 	n := 0
 	for i := range len(s) {
 		c := s[i]
-		if c < '0' || c > '9' || i > 0 && n == 0 || n > 65535 {
+		if c < '0' || c > '9' || (i > 0 && n == 0) || n > 65535 {
 			return 0, false
 		}
 		n = n*10 + int(c-'0')
@@ -87,11 +88,13 @@ func appendPort(dst []byte, p uint16) []byte {
 // sameFamily returns h's addresses in the same family. If only one is IPv6, the other becomes an
 // IPv4-mapped address, as in HAProxy.
 func sameFamily(h *Header) (src, dst netip.AddrPort, ok bool) {
-	src, dst = h.Src, h.Dst
+	src = h.Src
+	dst = h.Dst
 	if h.Local || !src.IsValid() || !dst.IsValid() {
 		return src, dst, false
 	}
-	a, b := src.Addr().Unmap().WithZone(""), dst.Addr().Unmap().WithZone("")
+	a := src.Addr().Unmap().WithZone("")
+	b := dst.Addr().Unmap().WithZone("")
 	if a.Is4() != b.Is4() {
 		a, b = netip.AddrFrom16(a.As16()), netip.AddrFrom16(b.As16())
 	}

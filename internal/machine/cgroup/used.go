@@ -34,7 +34,8 @@ func MemoryUsedBy(root fs.FS, dir string) (used float64, ok bool) {
 func fullest(root fs.FS, dirs []string) (used float64, ok bool) {
 	machine := counters(root, "proc/meminfo")
 	if available, known := machine["MemAvailable:"]; known && machine["MemTotal:"] > 0 {
-		used, ok = 1-float64(available)/float64(machine["MemTotal:"]), true
+		used = 1 - float64(available)/float64(machine["MemTotal:"])
+		ok = true
 	}
 	for _, dir := range dirs {
 		limit := memoryLimit(root, dir)
@@ -49,7 +50,8 @@ func fullest(root fs.FS, dirs []string) (used float64, ok bool) {
 		// The "file" and "cache" counters are unsuitable because they include tmpfs, which cannot
 		// be reclaimed. In cgroup v1, only the total_ counters include child cgroups.
 		cache := max(stat["active_file"]+stat["inactive_file"], stat["total_active_file"]+stat["total_inactive_file"])
-		used, ok = max(used, float64(bytes-cache-stat["slab_reclaimable"])/float64(limit)), true
+		used = max(used, float64(bytes-cache-stat["slab_reclaimable"])/float64(limit))
+		ok = true
 	}
 	return min(max(used, 0), 1), ok
 }

@@ -54,7 +54,8 @@ func (w *Watcher) check(now time.Time, descriptors, ports int64) {
 		*warned = now
 		return true
 	}
-	open, pools := w.Clients(), w.Snapshot.Load().Pools
+	open := w.Clients()
+	pools := w.Snapshot.Load().Pools
 	for i := range pools {
 		pool := &pools[i]
 		for j := range pool.Nodes {

@@ -36,7 +36,7 @@ func TestWarningsAreEarlyAndRateLimited(t *testing.T) {
 		for _, after := range []time.Duration{0, time.Minute, repeatAfter} {
 			w.check(time.Unix(0, 0).Add(after), 1000, 100)
 		}
-		if c.want == "" && log.Len() > 0 || c.want != "" && strings.Count(log.String(), c.want) != 2 {
+		if (c.want == "" && log.Len() > 0) || (c.want != "" && strings.Count(log.String(), c.want) != 2) {
 			t.Errorf("log with %d connections to %s = %q, want %q twice, or no log if that is empty", c.conns, c.addr, log.String(), c.want)
 		}
 	}

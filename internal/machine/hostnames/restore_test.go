@@ -10,7 +10,8 @@ import (
 
 func TestNextProcessKeepsTheAddressesWhileTheResolverFails(t *testing.T) {
 	want := []netip.Addr{netip.MustParseAddr("10.0.0.1")}
-	old, next := New(), New()
+	old := New()
+	next := New()
 	old.query = func(context.Context, string, bool) ([]netip.Addr, error) { return want, nil }
 	next.query = func(context.Context, string, bool) ([]netip.Addr, error) { return nil, errors.New("timeout") }
 	defer next.queries.Wait()

@@ -13,7 +13,8 @@ import (
 // process is noted as active at each of the given times.
 func runs(t *testing.T, newActivity func() *Activity, notes ...time.Duration) (at []float64) {
 	clocktest.Run(t, func(t *testing.T) {
-		start, a := time.Now(), newActivity()
+		start := time.Now()
+		a := newActivity()
 		for _, d := range notes {
 			time.AfterFunc(d, a.Note)
 		}
@@ -31,7 +32,8 @@ func TestTaskSlowsDownWhileIdle(t *testing.T) {
 }
 
 func TestActivityRestoresTheInterval(t *testing.T) {
-	got, want := runs(t, New, 12300*time.Millisecond), []float64{1, 2, 3, 4, 5, 13, 14, 15, 16, 17, 18, 20, 40}
+	got := runs(t, New, 12300*time.Millisecond)
+	want := []float64{1, 2, 3, 4, 5, 13, 14, 15, 16, 17, 18, 20, 40}
 	if !slices.Equal(got, want) {
 		t.Errorf("the task ran at seconds %v, want %v", got, want)
 	}
@@ -45,7 +47,8 @@ func TestNilActivityIsNeverIdle(t *testing.T) {
 
 func TestBusyOrWokenTimerKeepsItsInterval(t *testing.T) {
 	clocktest.Run(t, func(t *testing.T) {
-		start, a := time.Now(), New()
+		start := time.Now()
+		a := New()
 		timer := a.NewTimer(time.Second)
 		defer timer.Stop()
 		for range 11 {

@@ -45,20 +45,20 @@ func (b *bindAddr) matches(a net.Addr) bool {
 	}
 	have := tcp.AddrPort().Addr().Unmap()
 	return slices.ContainsFunc(b.ips, func(ip netip.Addr) bool {
-		return ip == have || ip.IsUnspecified() && have.IsUnspecified()
+		return ip == have || (ip.IsUnspecified() && have.IsUnspecified())
 	})
 }
 
 // covers reports whether b matches every connection that arrives at a.
 func (b *bindAddr) covers(a net.Addr) bool {
 	tcp, ok := a.(*net.TCPAddr)
-	return b.matches(a) || ok && b.port != 0 && tcp.Port == b.port && slices.ContainsFunc(b.ips, netip.Addr.IsUnspecified)
+	return b.matches(a) || (ok && b.port != 0 && tcp.Port == b.port && slices.ContainsFunc(b.ips, netip.Addr.IsUnspecified))
 }
 
 // overlaps reports whether some connection can match both a and b.
 func (b *bindAddr) overlaps(a net.Addr) bool {
 	tcp, ok := a.(*net.TCPAddr)
-	return ok && (b.covers(a) || b.port != 0 && tcp.Port == b.port && tcp.AddrPort().Addr().IsUnspecified())
+	return ok && (b.covers(a) || (b.port != 0 && tcp.Port == b.port && tcp.AddrPort().Addr().IsUnspecified()))
 }
 
 // resolve returns the IP addresses of a host to listen on, or nil if the lookup fails.

@@ -101,7 +101,8 @@ func (c *Certs) Replace(t *core.TLS) error {
 	var faults []error
 	for _, f := range t.Certificates {
 		p, err := readPair(f, c.opts.Permits, nil)
-		pairs, faults = append(pairs, p), append(faults, err)
+		pairs = append(pairs, p)
+		faults = append(faults, err)
 	}
 	authorities := reloadable[[]*x509.Certificate]{what: "client CA", files: t.ClientCA, add: addAuthorities}
 	tickets := reloadable[[][32]byte]{what: "ticket key", files: t.TicketKeys, add: addTicketKey}
@@ -117,7 +118,11 @@ func (c *Certs) Replace(t *core.TLS) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.automatic, c.pairs, c.authorities, c.revoked, c.tickets = automatic, pairs, authorities, revoked, tickets
+	c.automatic = automatic
+	c.pairs = pairs
+	c.authorities = authorities
+	c.revoked = revoked
+	c.tickets = tickets
 	c.updateStaples()
 	c.publish()
 	c.warnDates()
@@ -299,7 +304,9 @@ func (c *Certs) reload() {
 			fresh = append(fresh, p)
 		}
 	}
-	authorities, tickets, staples := c.authorities.reload(c.opts.Log, c.watch), c.tickets.reload(c.opts.Log, c.watch), c.updateStaples()
+	authorities := c.authorities.reload(c.opts.Log, c.watch)
+	tickets := c.tickets.reload(c.opts.Log, c.watch)
+	staples := c.updateStaples()
 	c.revoked.add = addRevokedBy(c.authorities.value)
 	revoked := c.authorities.problem.reason == "" && c.revoked.reload(c.opts.Log, c.watch)
 	if fresh != nil || authorities || revoked || tickets || staples {

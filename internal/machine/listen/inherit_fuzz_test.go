@@ -19,7 +19,7 @@ func FuzzListenVariables(f *testing.F) {
 		env := map[string]string{"LISTEN_PID": pid, "LISTEN_FDS": fds, "LISTEN_FDNAMES": fdNames, Variable: handedOver}
 		getenv := func(name string) string { return env[name] }
 		infos, names, err := parseEnvironment(getenv, 7)
-		if len(names) != len(infos) || err != nil && infos != nil {
+		if len(names) != len(infos) || (err != nil && infos != nil) {
 			t.Fatalf("parseEnvironment = %d sockets, %d names, %v; want one name per socket, and no sockets with an error", len(infos), len(names), err)
 		}
 		n, countErr := strconv.Atoi(fds)

@@ -134,7 +134,9 @@ func listen4(t *testing.T, address string) net.Listener {
 }
 
 func TestSystemdSocketsAreMatchedByBoundAddress(t *testing.T) {
-	all, local, family4 := open(t, ":0"), open(t, "127.0.0.1:0"), listen4(t, "0.0.0.0:0")
+	all := open(t, ":0")
+	local := open(t, "127.0.0.1:0")
+	family4 := listen4(t, "0.0.0.0:0")
 	family6 := only6(t, port(t, family4))
 	path := filepath.Join(socketDir(t), "s")
 	link := filepath.Join(socketDir(t), "link")
@@ -144,7 +146,9 @@ func TestSystemdSocketsAreMatchedByBoundAddress(t *testing.T) {
 	socket := open(t, "unix:"+path)
 	spare := open(t, "127.0.0.1:0")
 	files := []*os.File{dup(t, socket), dup(t, all), dup(t, local), dup(t, family4), dup(t, family6), dup(t, spare)}
-	a, l, f := port(t, all), port(t, local), port(t, family4)
+	a := port(t, all)
+	l := port(t, local)
+	f := port(t, family4)
 	for _, x := range []struct{ address, is string }{
 		{":" + a, "[::]:" + a},
 		{"0.0.0.0:" + a, "[::]:" + a},
@@ -253,7 +257,7 @@ func TestParseEnvironment(t *testing.T) {
 		if !slices.Equal(names[:min(len(names), len(infos))], x.names) || len(infos) != len(x.names) {
 			t.Errorf("parseEnvironment(%v) = %d sockets named %q, want %q", x.env, len(infos), names, x.names)
 		}
-		if x.err == "" && err != nil || x.err != "" && (err == nil || !strings.Contains(err.Error(), x.err)) {
+		if (x.err == "" && err != nil) || (x.err != "" && (err == nil || !strings.Contains(err.Error(), x.err))) {
 			t.Errorf("parseEnvironment(%v): error %v, want %q", x.env, err, x.err)
 		}
 	}
@@ -273,7 +277,10 @@ func TestAddressesAreOpenedWithoutInheritedSockets(t *testing.T) {
 }
 
 func TestHandedOverSocketIsMatchedByAddressText(t *testing.T) {
-	one, two, three, four := open(t, "127.0.0.1:0"), open(t, "127.0.0.1:0"), open(t, "127.0.0.1:0"), open(t, "127.0.0.1:0")
+	one := open(t, "127.0.0.1:0")
+	two := open(t, "127.0.0.1:0")
+	three := open(t, "127.0.0.1:0")
+	four := open(t, "127.0.0.1:0")
 	both := newMultiListener([]net.Listener{three, four})
 	defer both.Close()
 	handover, err := (*Inherited)(nil).HandOver([]Socket{{"localhost:0", one}, {":0", two}, {":0", both}})
@@ -464,10 +471,12 @@ func TestCloseDropsUnacceptedConnection(t *testing.T) {
 }
 
 func TestListenerIsMatchedByBoundAddress(t *testing.T) {
-	all, local := open(t, ":0"), open(t, "127.0.0.1:0")
+	all := open(t, ":0")
+	local := open(t, "127.0.0.1:0")
 	path := filepath.Join(socketDir(t), "s")
 	socket := open(t, "unix:"+path)
-	a, l := port(t, all), port(t, local)
+	a := port(t, all)
+	l := port(t, local)
 	for _, x := range []struct {
 		ln      net.Listener
 		address string
@@ -496,7 +505,7 @@ func TestListenerIsMatchedByBoundAddress(t *testing.T) {
 		if got := bind.matches(x.ln.Addr()); got != x.want {
 			t.Errorf("parseBind(%q).matches(%s) = %v, want %v", x.address, x.ln.Addr(), got, x.want)
 		}
-		if covered := x.want || x.ln != socket && x.address == ":"+port(t, x.ln); bind.covers(x.ln.Addr()) != covered {
+		if covered := x.want || (x.ln != socket && x.address == ":"+port(t, x.ln)); bind.covers(x.ln.Addr()) != covered {
 			t.Errorf("parseBind(%q).covers(%s) = %v, want %v", x.address, x.ln.Addr(), !covered, covered)
 		}
 	}

@@ -27,7 +27,8 @@ func OpenOverlapping(address string, n int, held, leaving []net.Listener) (net.L
 	var along []net.Listener
 	for _, ln := range sockets(leaving) {
 		if ln.Addr().Network() == "tcp" && bind.covers(ln.Addr()) {
-			along, exact = append(along, ln), exact || bind.matches(ln.Addr())
+			along = append(along, ln)
+			exact = exact || bind.matches(ln.Addr())
 		}
 	}
 	var lns []net.Listener

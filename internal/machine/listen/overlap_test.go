@@ -83,7 +83,8 @@ func TestAddressOverlappingOwnListenerIsOpened(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer fresh.Close()
-			precise, other := fresh, old
+			precise := fresh
+			other := old
 			if strings.Contains(x.old, "1") {
 				precise, other = old, fresh
 			}
@@ -106,7 +107,8 @@ func TestAddressOverlappingOwnListenerIsOpened(t *testing.T) {
 }
 
 func TestOpenOverlappingErrors(t *testing.T) {
-	one, ours := open(t, "127.0.0.1:0"), open(t, ":0")
+	one := open(t, "127.0.0.1:0")
+	ours := open(t, ":0")
 	shared := openShared(t, "127.0.0.1:0", 2) // another balancer's, with SO_REUSEPORT
 	near := open(t, "127.0.0.2:"+port(t, shared))
 	unix := "unix:" + socketDir(t) + "/s"
@@ -143,7 +145,8 @@ func moveAround(t *testing.T, each int) {
 	ln := openShared(t, "127.0.0.1:0", each)
 	n := port(t, ln)
 	stop := make(chan struct{})
-	made, faults := make(chan struct{}), make(chan error, 4)
+	made := make(chan struct{})
+	faults := make(chan error, 4)
 	for range cap(faults) {
 		go func() { faults <- dialLoop("127.0.0.1:"+n, stop, made) }()
 	}

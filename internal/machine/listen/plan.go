@@ -44,7 +44,9 @@ func MakePlan(open []OpenSocket, want []core.Listener) (Plan, error) {
 		for j := range open {
 			s := &open[j]
 			if !taken[j] && !s.Retired && s.Service == want[i].Service && s.Foreign == (want[i].ServedBy != "") && SameAddress(s.Address, want[i].Address) && fits(s) {
-				taken[j], p.Keep[i], p.IDs[i] = true, j, s.ID
+				taken[j] = true
+				p.Keep[i] = j
+				p.IDs[i] = s.ID
 				return true
 			}
 		}
@@ -70,7 +72,8 @@ func MakePlan(open []OpenSocket, want []core.Listener) (Plan, error) {
 		if len(used) >= maxSockets {
 			return p, fmt.Errorf("%d listeners are open, most of them removed from the configuration but still draining; the limit is %d", len(used), maxSockets)
 		}
-		used[next], p.IDs[i] = true, next
+		used[next] = true
+		p.IDs[i] = next
 	}
 	for j := range open {
 		if !taken[j] && !open[j].Retired {

@@ -67,8 +67,9 @@ func TestAPlanKeepsRetiresAndOpensEachSocketExactlyOnce(t *testing.T) {
 			}
 		}
 		for j, s := range held {
-			kept, retired := slices.Contains(p.Keep, j), slices.Contains(p.Retire, j)
-			if kept && retired || !kept && !retired != s.Retired {
+			kept := slices.Contains(p.Keep, j)
+			retired := slices.Contains(p.Retire, j)
+			if (kept && retired) || (!kept && !retired != s.Retired) {
 				t.Fatalf("socket %+v: kept = %v, retired = %v; want exactly one, or neither if it was already retired", s, kept, retired)
 			}
 			if !kept && live[s.ID] {

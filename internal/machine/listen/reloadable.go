@@ -43,7 +43,8 @@ func (k *reloadable[T]) read(w *watch.Watcher) (changed bool, err error) {
 	if slices.EqualFunc(texts, k.texts, bytes.Equal) {
 		return false, nil
 	}
-	k.value, k.texts = value, texts
+	k.value = value
+	k.texts = texts
 	return true, nil
 }
 

@@ -163,7 +163,8 @@ func TestHandoverUnderLoadLosesNoConnection(t *testing.T) {
 	var server sync.WaitGroup
 	answer(&server, ln)
 	stop := make(chan struct{})
-	made, faults := make(chan struct{}), make(chan error, 4)
+	made := make(chan struct{})
+	faults := make(chan error, 4)
 	for range cap(faults) {
 		go func() { faults <- dialLoop(address, stop, made) }()
 	}
@@ -188,7 +189,9 @@ func TestHandoverUnderLoadLosesNoConnection(t *testing.T) {
 		t.Fatal(err)
 	}
 	cmd := exec.CommandContext(t.Context(), self)
-	cmd.Env, cmd.ExtraFiles, cmd.Stderr = append(os.Environ(), serveVariable+"="+address, handover.Env), handover.Files, os.Stderr
+	cmd.Env = append(os.Environ(), serveVariable+"="+address, handover.Env)
+	cmd.ExtraFiles = handover.Files
+	cmd.Stderr = os.Stderr
 	hold, err := cmd.StdinPipe()
 	if err != nil {
 		t.Fatal(err)

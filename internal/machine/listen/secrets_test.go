@@ -66,7 +66,8 @@ func TestClientCertificatesAreRequestedAndVerified(t *testing.T) {
 	write(t, h.file("clients"), h.ca.PEM)
 	h.tls.ClientCA = []string{h.file("clients")}
 	c := h.open(t, newJournal(t))
-	good, bad := h.ca.Issue(t, nil, "client"), pkitest.New(t, "another").Issue(t, nil, "client")
+	good := h.ca.Issue(t, nil, "client")
+	bad := pkitest.New(t, "another").Issue(t, nil, "client")
 	server := h.ca.Issue(t, func(c *x509.Certificate) { c.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth} }, "client")
 	for auth, takes := range map[core.ClientAuth]string{core.ClientAuthOff: "none good bad server", core.ClientAuthOptional: "none good", core.ClientAuthRequired: "good"} {
 		address := serve(t, c.TLS(0, auth, nil))
@@ -88,7 +89,8 @@ func TestClientOfRemovedCACannotResumeSession(t *testing.T) {
 	for name, version := range versions() {
 		t.Run(name, func(t *testing.T) {
 			h := newTLSFiles(t)
-			clients, others := pkitest.New(t, "clients"), pkitest.New(t, "others")
+			clients := pkitest.New(t, "clients")
+			others := pkitest.New(t, "others")
 			write(t, h.file("clients"), append(append([]byte{}, clients.PEM...), others.PEM...))
 			h.tls.ClientCA = []string{h.file("clients")}
 			j := newJournal(t)
@@ -99,7 +101,8 @@ func TestClientOfRemovedCACannotResumeSession(t *testing.T) {
 				return &tls.Config{ServerName: "a.example", MaxVersion: version, Certificates: []tls.Certificate{a.Issue(t, nil, "client").Pair},
 					ClientSessionCache: tls.NewLRUClientSessionCache(1)}
 			}
-			gone, stays := with(clients), with(others)
+			gone := with(clients)
+			stays := with(others)
 			for _, conf := range []*tls.Config{gone, stays} {
 				for i := range 2 {
 					if state, err := handshake(address, conf); err != nil || state.DidResume != (i == 1) {
@@ -128,7 +131,8 @@ func TestRevokedClientCannotResumeSession(t *testing.T) {
 	for name, version := range versions() {
 		for _, file := range []string{"clients", "revoked"} {
 			t.Run(name+" "+file, func(t *testing.T) {
-				h, j := newTLSFiles(t), newJournal(t)
+				h := newTLSFiles(t)
+				j := newJournal(t)
 				write(t, h.file("clients"), h.ca.PEM)
 				write(t, h.file("revoked"), h.ca.Revoke(t))
 				h.tls.ClientCA, h.tls.ClientCRL = []string{h.file("clients")}, []string{h.file("revoked")}
@@ -143,7 +147,8 @@ func TestRevokedClientCannotResumeSession(t *testing.T) {
 					return conf
 				}
 				leaf := h.ca.Issue(t, nil, "stolen")
-				stolen, good := client(leaf), client(h.ca.Issue(t, nil, "good"))
+				stolen := client(leaf)
+				good := client(h.ca.Issue(t, nil, "good"))
 				write(t, h.file(file), slices.Concat(h.ca.PEM, h.ca.Revoke(t, leaf.Cert)))
 				j.wait("revocation lists reloaded")
 				write(t, h.file(file), nil)
@@ -166,7 +171,8 @@ func TestSharedTicketKeysResumeSessionsDuringRotation(t *testing.T) {
 	for name, version := range versions() {
 		t.Run(name, func(t *testing.T) {
 			key := func(c string) []byte { return []byte(strings.Repeat(c+"123456789", 8)) }
-			here, there := newTLSFiles(t), newTLSFiles(t)
+			here := newTLSFiles(t)
+			there := newTLSFiles(t)
 			there.ca = here.ca
 			there.issue(t)
 			j := newJournal(t)

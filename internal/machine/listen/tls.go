@@ -67,7 +67,8 @@ func (t *TLSState) Prepare(want *core.TLS, protocols []string, o CertOptions) (*
 			slices.Equal(now.want.Ciphers, want.Ciphers) {
 			return now, nil
 		}
-		next.certs, next.unfollow = now.certs, now.unfollow
+		next.certs = now.certs
+		next.unfollow = now.unfollow
 	} else {
 		var err error
 		next.certs, err = OpenCerts(want, o)

@@ -17,7 +17,8 @@ type TrackedListener struct {
 // Track wraps ln in a TrackedListener.
 func Track(ln net.Listener) *TrackedListener {
 	l := &TrackedListener{Listener: ln, Accepting: make(chan struct{}), Closed: make(chan struct{})}
-	l.accepting, l.closed = sync.OnceFunc(func() { close(l.Accepting) }), sync.OnceFunc(func() { close(l.Closed) })
+	l.accepting = sync.OnceFunc(func() { close(l.Accepting) })
+	l.closed = sync.OnceFunc(func() { close(l.Closed) })
 	return l
 }
 

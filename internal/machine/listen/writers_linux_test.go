@@ -6,7 +6,8 @@ import (
 )
 
 func TestHalfWrittenCAFileDoesNotHoldUpARevocation(t *testing.T) {
-	h, j := newTLSFiles(t), newJournal(t)
+	h := newTLSFiles(t)
+	j := newJournal(t)
 	write(t, h.file("clients"), h.ca.PEM)
 	write(t, h.file("revoked"), h.ca.Revoke(t))
 	h.tls.ClientCA = []string{h.file("clients")}

@@ -25,7 +25,9 @@ func sandboxHint(message, mounts string) string {
 		if len(fields) < 6 {
 			continue
 		}
-		source, dir, options := fields[3], fields[4], fields[5]
+		source := fields[3]
+		dir := fields[4]
+		options := fields[5]
 		switch {
 		case strings.HasSuffix(source, "/inaccessible/dir") && (denied || missing) && namesFileIn(message, dir):
 			return "; the systemd unit hides " + dir + " (ProtectHome or InaccessiblePaths): move the file to /etc/roost"

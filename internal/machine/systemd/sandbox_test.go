@@ -18,7 +18,7 @@ func TestSandboxHintNamesOnlyARestrictionThatApplies(t *testing.T) {
 		"open /etc/roost/key.pem: permission denied":      "",
 		"route /home/* is never used":                     "",
 	} {
-		if got := sandboxHint(message, mounts); !strings.Contains(got, want) || want == "" && got != "" {
+		if got := sandboxHint(message, mounts); !strings.Contains(got, want) || (want == "" && got != "") {
 			t.Errorf("sandboxHint(%q) = %q, want %q", message, got, want)
 		}
 		if got := sandboxHint(message, "1 0 8:1 / / rw - ext4 /dev/vda rw"); got != "" {

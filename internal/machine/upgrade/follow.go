@@ -18,9 +18,11 @@ type followedPool struct {
 // place applies p to view. Nodes keep their live counters, which the engine uses to identify their
 // connections. On error, moves are paused, because they would follow a stale table.
 func (f *followedPool) place(view *core.PoolView, p *Placement, tables Tables) error {
-	view.Pace, view.Minority = core.Pace{Rate: p.Rate, Paused: p.Paused}, p.Minority
+	view.Pace = core.Pace{Rate: p.Rate, Paused: p.Paused}
+	view.Minority = p.Minority
 	view.AwaitsMajority = p.AwaitsMajority
-	view.Settings.Moves.Rate, view.Settings.Moves.LimitsNew = p.PoolRate, p.LimitsNew
+	view.Settings.Moves.Rate = p.PoolRate
+	view.Settings.Moves.LimitsNew = p.LimitsNew
 	table, err := p.table(view.Table, tables)
 	f.behind = err != nil
 	if f.behind {
@@ -32,11 +34,13 @@ func (f *followedPool) place(view *core.PoolView, p *Placement, tables Tables) e
 	for i := range before {
 		left[before[i].ID] = &before[i]
 	}
-	view.Table, view.Nodes = table, make([]core.NodeView, len(p.Nodes))
+	view.Table = table
+	view.Nodes = make([]core.NodeView, len(p.Nodes))
 	for i, placed := range p.Nodes {
 		n := core.NodeView{ID: table.Roster[i].ID, Addr: placed.Address, Unannounced: placed.Unannounced, Tag: table.CookieTag(table.Roster[i].ID)}
 		if was := left[n.ID]; was != nil {
-			n.Live, n.Addr = was.Live, cmp.Or(n.Addr, was.Addr)
+			n.Live = was.Live
+			n.Addr = cmp.Or(n.Addr, was.Addr)
 			delete(left, n.ID)
 		} else {
 			n.Live = &core.Live{}
@@ -51,7 +55,7 @@ func (f *followedPool) place(view *core.PoolView, p *Placement, tables Tables) e
 	}
 	f.stamp = p.Stamp
 	f.dropped = slices.DeleteFunc(before, func(n core.NodeView) bool {
-		return left[n.ID] == nil || n.Live.InFlight.Load() == 0 && n.Live.Conns.Load() == 0
+		return left[n.ID] == nil || (n.Live.InFlight.Load() == 0 && n.Live.Conns.Load() == 0)
 	})
 	return nil
 }

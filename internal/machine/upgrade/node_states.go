@@ -82,27 +82,34 @@ func applyNodeStates(s *core.Snapshot, states []NodeState, seq uint64) *core.Sna
 		by[nodeKey{states[i].Pool, states[i].Node}] = &states[i]
 	}
 	out := *s
-	out.Seq, out.Pools = seq, slices.Clone(s.Pools)
+	out.Seq = seq
+	out.Pools = slices.Clone(s.Pools)
 	for i := range out.Pools {
 		p := &out.Pools[i]
 		p.Nodes = slices.Clone(p.Nodes)
 		dead := &core.Liveness{Rev: p.Liveness.Rev + seq, Dead: make([]uint64, (len(p.Nodes)+63)/64)}
 		p.Liveness = dead
 		for j := range p.Nodes {
-			n, r := &p.Nodes[j], cmp.Or(by[nodeKey{p.ID, p.Nodes[j].ID}], &NodeState{})
-			n.AdminState, n.Cut, n.Health, n.EffectiveWeight = core.AdminUp, r.Cut, core.Healthy, p.Table.Roster[j].Weight
+			n := &p.Nodes[j]
+			r := cmp.Or(by[nodeKey{p.ID, p.Nodes[j].ID}], &NodeState{})
+			n.AdminState = core.AdminUp
+			n.Cut = r.Cut
+			n.Health = core.Healthy
+			n.EffectiveWeight = p.Table.Roster[j].Weight
 			n.Barred = r.Barred
 			if n.Addr == "" || n.Unannounced || n.Barred {
 				n.EffectiveWeight = 0
 			}
 			if r.Closed {
-				n.AdminState, n.EffectiveWeight = core.AdminDraining, 0
+				n.AdminState = core.AdminDraining
+				n.EffectiveWeight = 0
 			}
 			if r.Cut {
 				n.AdminState = core.AdminDown
 			}
 			if r.Dead {
-				n.Health, n.EffectiveWeight = core.Unhealthy, 0
+				n.Health = core.Unhealthy
+				n.EffectiveWeight = 0
 			}
 			n.InGrace = r.InGrace
 			n.Paced = false // this process no longer judges responses, so nothing else would end it

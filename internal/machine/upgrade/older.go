@@ -99,7 +99,8 @@ func (o *OlderProcesses) open(all []*olderProcess) []Open {
 func (o *OlderProcesses) Attach(links []*Link, start func(string, func(context.Context) error) (stop func())) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.start, o.moved = start, map[core.PoolID]uint64{}
+	o.start = start
+	o.moved = map[core.PoolID]uint64{}
 	for _, l := range links {
 		o.all = append(o.all, &olderProcess{link: l, firstMessage: make(chan struct{}), stop: func() { l.Close() }, sent: map[core.PoolID]*sentPool{}})
 	}
@@ -206,7 +207,8 @@ func (o *OlderProcesses) sendUpdates(ctx context.Context, current InForce) {
 		if len(all) == 0 {
 			return
 		}
-		s, open := current.Snapshot.Load(), o.open(all)
+		s := current.Snapshot.Load()
+		open := o.open(all)
 		now := NodeStates(s, current.Status)
 		due := round%repeatAfter == 0 || !slices.Equal(now, states)
 		states = now

@@ -28,13 +28,18 @@ func TestOlderProcessesApplyCurrentNodeStates(t *testing.T) {
 	latest := snapshot(func(n *core.NodeView) {
 		switch n.ID {
 		case "draining":
-			n.AdminState, n.EffectiveWeight = core.AdminDraining, 0
+			n.AdminState = core.AdminDraining
+			n.EffectiveWeight = 0
 		case "down":
-			n.AdminState, n.EffectiveWeight, n.Cut = core.AdminDown, 0, true
+			n.AdminState = core.AdminDown
+			n.EffectiveWeight = 0
+			n.Cut = true
 		case "dead":
-			n.Health, n.EffectiveWeight = core.Unhealthy, 0
+			n.Health = core.Unhealthy
+			n.EffectiveWeight = 0
 		case "removed":
-			n.AdminState, n.EffectiveWeight = core.AdminDown, 0
+			n.AdminState = core.AdminDown
+			n.EffectiveWeight = 0
 		}
 	})
 	deadline := time.Unix(100, 0)
@@ -42,7 +47,11 @@ func TestOlderProcessesApplyCurrentNodeStates(t *testing.T) {
 		return core.Status{Pools: []core.PoolStatus{{ID: "fn", Nodes: []core.NodeStatus{{ID: "draining", Held: &core.Held{Deadline: &deadline}}}}}}
 	}
 	states := NodeStates(latest, status)
-	older := snapshot(func(n *core.NodeView) { n.EffectiveWeight, n.Health, n.Paced = 0, core.Unhealthy, true }) // differs from latest in every node
+	older := snapshot(func(n *core.NodeView) {
+		n.EffectiveWeight = 0
+		n.Health = core.Unhealthy
+		n.Paced = true
+	}) // differs from latest in every node
 	got := applyNodeStates(older, states, 8)
 	p := got.Pools[0]
 	if got.Seq != 8 || p.EffectiveWeight != 2*core.WeightOne || p.ActiveNodes != 2 || !reflect.DeepEqual(p.Liveness.Dead, []uint64{1 << 4}) {
@@ -53,7 +62,9 @@ func TestOlderProcessesApplyCurrentNodeStates(t *testing.T) {
 		want.Live = older.Pools[0].Nodes[i].Live
 		if n.ID == "removed" { // in both states a node gets no new work and keeps its connections
 			want.AdminState = core.AdminDraining
-			want.Listed, want.KeepsSessions, want.Draining = true, true, true
+			want.Listed = true
+			want.KeepsSessions = true
+			want.Draining = true
 		}
 		if n != want {
 			t.Errorf("node after applyNodeStates = %+v\nwant %+v", n, want)

@@ -70,7 +70,7 @@ type sentPool struct {
 func (p *olderProcess) placements(s *core.Snapshot, open *Open, all []Open, tables Tables, now time.Time) (updates []Placement) {
 	for _, has := range open.Pools {
 		i := poolIndex(s, has.Pool)
-		if i < 0 || !has.Owners && !s.Pools[i].HasOwners() {
+		if i < 0 || (!has.Owners && !s.Pools[i].HasOwners()) {
 			continue
 		}
 		view := s.Pools[i]
@@ -102,7 +102,8 @@ func rateShare(view *core.PoolView, open *Open, all []Open) int {
 
 func (s *sentPool) next(view *core.PoolView, has OpenPool, tables Tables, now time.Time) (_ Placement, ok bool) {
 	if s.stamp != 0 && has.Stamp == s.stamp {
-		s.confirmTimeout, s.resendAt = confirmWithin, now.Add(confirmWithin)
+		s.confirmTimeout = confirmWithin
+		s.resendAt = now.Add(confirmWithin)
 	}
 	anew := !now.Before(s.resendAt)
 	if !anew && samePlacement(&s.view, view) {
@@ -121,7 +122,8 @@ func (s *sentPool) next(view *core.PoolView, has OpenPool, tables Tables, now ti
 		next.Delta = tables.Delta(s.view.Table, view.Table)
 	}
 	// Using the time keeps stamps distinct from those that our parent sent.
-	s.view, s.stamp = *view, max(now.UnixNano(), s.stamp+1)
+	s.view = *view
+	s.stamp = max(now.UnixNano(), s.stamp+1)
 	next.Stamp = s.stamp
 	return next, true
 }
@@ -144,7 +146,8 @@ func placementOf(view *core.PoolView) Placement {
 			p.Nodes[i].Via = n.Via.Member
 		}
 		if n.Ports != nil {
-			p.Nodes[i].Ports, p.Nodes[i].Public = n.Ports.Addrs, n.Ports.Public
+			p.Nodes[i].Ports = n.Ports.Addrs
+			p.Nodes[i].Public = n.Ports.Public
 		}
 	}
 	return p

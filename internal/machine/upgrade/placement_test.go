@@ -120,7 +120,9 @@ func TestLostPlacementPausesMovesAndIsResent(t *testing.T) {
 }
 
 func TestResendsBackOffWhenTablesCannotBeDecoded(t *testing.T) {
-	p, latest, sent := pairOf(fleet("a")), fleet("ab"), 0
+	p := pairOf(fleet("a"))
+	latest := fleet("ab")
+	sent := 0
 	p.older.Tables.Decode = func([]byte) (*core.Table, error) { return nil, errors.New("of another version") }
 	for range 2 * time.Minute / PollInterval {
 		updates := p.updates(latest)
@@ -152,9 +154,11 @@ func TestANodeThatLeftTheTableIsCountedAndMayReturn(t *testing.T) {
 
 func TestAPoolIsPlacedIfEitherProcessHasOwners(t *testing.T) {
 	for _, c := range [][2]core.Ownership{{core.Shared, core.Strict}, {core.Available, core.Shared}, {core.Shared, core.Shared}} {
-		own, latest := fleet("a"), fleet("ab")
+		own := fleet("a")
+		latest := fleet("ab")
 		own.Pools[0].Nodes[0].Live.Conns.Store(1)
-		own.Pools[0].Table.Policy.Owner, latest.Pools[0].Table.Policy.Owner = c[0], c[1]
+		own.Pools[0].Table.Policy.Owner = c[0]
+		latest.Pools[0].Table.Policy.Owner = c[1]
 		own.Pools[0].Seal()
 		latest.Pools[0].Seal()
 		if updates := pairOf(own).updates(latest); (updates != nil) != (c[0] != c[1]) {
@@ -172,7 +176,8 @@ func TestTwoGenerationsFollowTheLatest(t *testing.T) {
 		return stop
 	}
 	census := core.Census{Pool: "fleet", Slots: []uint32{1, 2}, Strays: 1}
-	parent, first := replacedWith(fleet("ab"), census), replacedWith(fleet("b"), census)
+	parent := replacedWith(fleet("ab"), census)
+	first := replacedWith(fleet("b"), census)
 	own := first.Snapshot.Load().Pools[0]
 	own.Live.Moved.Store(50)
 	parentEnd, toParent := twoEnds(t)
@@ -182,7 +187,9 @@ func TestTwoGenerationsFollowTheLatest(t *testing.T) {
 
 	s := fleet("abc")
 	want := &s.Pools[0]
-	want.Minority, want.Liveness.Dead, want.Settings.Moves = true, []uint64{1}, core.MoveSettings{Rate: 300, LimitsNew: true}
+	want.Minority = true
+	want.Liveness.Dead = []uint64{1}
+	want.Settings.Moves = core.MoveSettings{Rate: 300, LimitsNew: true}
 	want.Nodes[2].Ports = &core.NodePorts{Public: "c.example", Addrs: map[string]string{"mqtt": "c:1883"}}
 	var o OlderProcesses
 	o.Attach([]*Link{toParent, toFirst}, start)
@@ -197,7 +204,7 @@ func TestTwoGenerationsFollowTheLatest(t *testing.T) {
 		waittest.For(t, "the table arrives", func() bool { return letters(r.Snapshot.Load().Pools[0].Table) == "abc" })
 		got := r.Snapshot.Load().Pools[0]
 		if c := got.Nodes[2]; !got.Minority || got.Pace.Rate != 50 || got.Settings.Moves != want.Settings.Moves || !got.Liveness.IsDead(0) ||
-			c.Addr != "c:1" || c.AddrOf("mqtt") != "c:1883" || c.Ports.Public != "c.example" || r == first && got.Nodes[1].Live != own.Nodes[0].Live {
+			c.Addr != "c:1" || c.AddrOf("mqtt") != "c:1883" || c.Ports.Public != "c.example" || (r == first && got.Nodes[1].Live != own.Nodes[0].Live) {
 			t.Errorf("pool in the older process = %+v, want half the rate, its own counters, and otherwise the state of %+v", got, *want)
 		}
 	}
@@ -228,7 +235,8 @@ func FuzzPlacements(f *testing.F) {
 func TestOlderProcessReceivesRelayRouteToNode(t *testing.T) {
 	p := pairOf(fleet("ab"))
 	p.deliver(p.updates(fleet("ab")))
-	latest, way := fleet("ab"), core.RelayPath{Member: "lb2", Pool: "fleet", Node: "b"}
+	latest := fleet("ab")
+	way := core.RelayPath{Member: "lb2", Pool: "fleet", Node: "b"}
 	latest.Pools[0].Nodes[1].Via = &way
 	if got := p.deliver(p.updates(latest)).Nodes[1].Via; got == nil || *got != way {
 		t.Errorf("Via in the older process = %+v, want %+v", got, way)
@@ -243,7 +251,8 @@ func TestOlderProcessKeepsItsViewUntilTheNewOneHasJoined(t *testing.T) {
 	open := Open{Pools: []OpenPool{{Pool: "fleet", Owners: true}}}
 	placements := func(minority, awaits bool) []Placement {
 		s := fleet("ab")
-		s.Pools[0].Minority, s.Pools[0].AwaitsMajority = minority, awaits
+		s.Pools[0].Minority = minority
+		s.Pools[0].AwaitsMajority = awaits
 		return p.placements(s, &open, nil, letterTables(), time.Now())
 	}
 	if got := placements(true, true); len(got) != 0 {

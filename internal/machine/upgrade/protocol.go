@@ -91,7 +91,8 @@ type Parent struct {
 // FromParent returns the process that this one replaces, or nil after a normal start. It removes
 // Variable from the environment. Call it once, early.
 func FromParent() *Parent {
-	text, intermediate := os.Getenv(Variable), takeIntermediate()
+	text := os.Getenv(Variable)
+	intermediate := takeIntermediate()
 	os.Unsetenv(Variable)
 	var p pipes
 	if text == "" || json.Unmarshal([]byte(text), &p) != nil {
@@ -156,7 +157,7 @@ func (p *Parent) Ready(version string) error {
 	}
 	p.sendReport(report{Version: version, PID: os.Getpid(), Waits: true, HasState: p.hasState}) // the reply shows whether the report arrived
 	word, err := bufio.NewReader(p.answer).ReadString('\n')
-	if word == wordServe || word == "" && errors.Is(err, io.EOF) {
+	if word == wordServe || (word == "" && errors.Is(err, io.EOF)) {
 		return nil
 	}
 	return errParentGaveUp

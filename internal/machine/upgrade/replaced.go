@@ -48,12 +48,14 @@ func (r *Replaced) Follow(ctx context.Context, l *Link) error {
 	var sent Open
 	census := r.Census()
 	for round, ended := 0, false; !ended; {
-		now, changed := states, false
+		now := states
+		changed := false
 		select {
 		case <-ctx.Done():
 			ended = true // run once more to report the last moves
 		case m := <-received:
-			now, changed = *m.NodeStates, r.placed == nil || len(m.Placements) > 0
+			now = *m.NodeStates
+			changed = r.placed == nil || len(m.Placements) > 0
 			r.place(m.Placements)
 			if !slices.Equal(now, states) { // repeated deadlines may be older than a step of the clock
 				offset = mono.CurrentOffset()
@@ -100,7 +102,8 @@ func (r *Replaced) place(all []Placement) {
 		r.StopPlan()
 		own := *r.Snapshot.Load()
 		own.Pools = slices.Clone(own.Pools)
-		r.placed, r.pools = &own, map[core.PoolID]followedPool{}
+		r.placed = &own
+		r.pools = map[core.PoolID]followedPool{}
 	}
 	for _, p := range all {
 		i := poolIndex(r.placed, p.Pool)
@@ -137,7 +140,8 @@ func StillOpen(s *core.Snapshot, ls []core.ListenerStatus, census []core.Census)
 		}
 	}
 	for i := range s.Pools {
-		p, before := &s.Pools[i], len(open.Nodes)
+		p := &s.Pools[i]
+		before := len(open.Nodes)
 		open.addNodes(p.ID, p.Nodes)
 		if p.HasOwners() || len(open.Nodes) > before { // the latest process may have made the pool exclusive
 			open.Pools = append(open.Pools, OpenPool{Pool: p.ID, Owners: p.HasOwners(), Table: p.Table.Digest, Moved: p.Live.Moved.Load()})

@@ -199,7 +199,9 @@ func TestFindBinaryLocatesExecutable(t *testing.T) {
 		return path
 	}
 	image := func() (string, error) { return file("image"), nil }
-	v1, v2, link := file("roost-1"), file("roost-2"), filepath.Join(dir, "roost")
+	v1 := file("roost-1")
+	v2 := file("roost-2")
+	link := filepath.Join(dir, "roost")
 	for _, to := range []string{v1, v2} {
 		os.Remove(link)
 		if err := os.Symlink(to, link); err != nil {

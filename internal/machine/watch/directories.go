@@ -30,7 +30,8 @@ func (w *Watcher) watchDirectories(notices *notifier, files, before []string) []
 		if !slices.ContainsFunc(now, func(d string) bool { return !slices.Contains(dirs, d) }) {
 			return dirs
 		}
-		before, dirs = dirs, slices.Compact(slices.Sorted(slices.Values(append(now, dirs...))))
+		before = dirs
+		dirs = slices.Compact(slices.Sorted(slices.Values(append(now, dirs...))))
 	}
 }
 
@@ -54,7 +55,8 @@ func directories(file string) (dirs []string) {
 	if err != nil {
 		return nil // without a working directory the file cannot be read either
 	}
-	at, ahead := string(filepath.Separator), strings.Split(path, string(filepath.Separator))
+	at := string(filepath.Separator)
+	ahead := strings.Split(path, string(filepath.Separator))
 	for links := 0; len(ahead) > 0; {
 		name := ahead[0]
 		ahead = ahead[1:]
@@ -68,7 +70,8 @@ func directories(file string) (dirs []string) {
 			return append(dirs, at)
 		case info.Mode().Type() == fs.ModeSymlink:
 			to, err := os.Readlink(next)
-			if links++; err != nil || links > maxLinks {
+			links++
+			if err != nil || links > maxLinks {
 				return append(dirs, at)
 			}
 			dirs = append(dirs, at)

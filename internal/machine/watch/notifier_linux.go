@@ -139,5 +139,5 @@ func (n *notifier) written(name string, since uint64) bool {
 		return last.number > since
 	}
 	// A file that has contents from its creation is a hard link, and no close will follow.
-	return last.number > since || last.mask&unix.IN_MODIFY != 0 || last.mask == unix.IN_CREATE && before.Size == 0
+	return last.number > since || last.mask&unix.IN_MODIFY != 0 || (last.mask == unix.IN_CREATE && before.Size == 0)
 }

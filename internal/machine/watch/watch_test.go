@@ -246,7 +246,8 @@ func TestCreationOfMissingPathComponentsIsNoticed(t *testing.T) {
 
 func TestFilesAddedByAChangeAreWatchedImmediately(t *testing.T) {
 	dir := t.TempDir()
-	first, second := filepath.Join(dir, "1", "f"), filepath.Join(dir, "2", "f")
+	first := filepath.Join(dir, "1", "f")
+	second := filepath.Join(dir, "2", "f")
 	write(t, first, "one")
 	write(t, second, "two")
 	w := New(quietLog())
@@ -300,7 +301,8 @@ func TestADirectoryThatIsNeverQuietDoesNotHideAChange(t *testing.T) {
 
 func TestCheckNowPicksUpNewFileList(t *testing.T) {
 	dir := t.TempDir()
-	one, two := filepath.Join(dir, "1", "f"), filepath.Join(dir, "2", "f")
+	one := filepath.Join(dir, "1", "f")
+	two := filepath.Join(dir, "2", "f")
 	write(t, one, "one")
 	write(t, two, "two")
 	w := New(quietLog())
@@ -358,7 +360,8 @@ func TestKnownFilesAreReportedOnlyIfTheyDiffer(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "a")
 	write(t, file, "now")
 	for read, want := range map[string]int{"now": 0, "earlier": 1} {
-		w, calls := New(quietLog()), 0
+		w := New(quietLog())
+		calls := 0
 		w.Known(file, sha256.Sum256([]byte(read)))
 		ctx, cancel := context.WithCancel(t.Context())
 		cancel() // Run checks the files before it returns

@@ -125,7 +125,8 @@ func Decide(rules *Rules, checker Checker, all []core.Announcer) Outcome {
 	out := Outcome{Nodes: map[core.ServiceID][]core.Node{}}
 	for _, g := range services {
 		if app, ok := d.admit(g); ok {
-			out.Applications, out.Nodes[app.Name] = append(out.Applications, app), d.nodes(g)
+			out.Applications = append(out.Applications, app)
+			out.Nodes[app.Name] = d.nodes(g)
 		}
 	}
 	slices.SortFunc(out.Applications, func(a, b Application) int { return cmp.Compare(a.Name, b.Name) })
@@ -186,7 +187,7 @@ func (d *decision) problem(o offer) string {
 		return fmt.Sprintf("weight is %d thousandths; must be 1 to %d", o.Weight, core.MaxWeight)
 	case core.Forbidden(ip):
 		return o.Addr + " is a link-local or metadata address, which could expose credentials"
-	case err != nil || addr.String() != o.Addr || addr.Port() == 0 || ip.Is4In6() || ip.Zone() != "" || !ip.IsGlobalUnicast() && !ip.IsLoopback():
+	case err != nil || addr.String() != o.Addr || addr.Port() == 0 || ip.Is4In6() || ip.Zone() != "" || (!ip.IsGlobalUnicast() && !ip.IsLoopback()):
 		return fmt.Sprintf("%.60q is not a unicast IP address with a port", o.Addr)
 	case ip.IsLoopback() && !agent.Addr().IsLoopback():
 		return o.Addr + " is a loopback address, which would point at each balancer's own machine"
@@ -221,7 +222,9 @@ func (d *decision) admit(g group) (app Application, ok bool) {
 		d.owners[ownedName{domain, raw}] = app.Name
 	}
 	s := d.statusOf(app.Name)
-	s.State, s.Protocol, s.Domains = "down", app.Protocol, app.Domains
+	s.State = "down"
+	s.Protocol = app.Protocol
+	s.Domains = app.Domains
 	return app, true
 }
 
@@ -247,9 +250,11 @@ func (d *decision) nodes(g group) (nodes []core.Node) {
 			}
 		}
 		if down := cmp.Or(o.Down, d.takenOver(o)); down != "" {
-			status.State, status.Reason = "down", shown(down)
+			status.State = "down"
+			status.Reason = shown(down)
 		} else {
-			s.State, nodes = "served", append(nodes, n)
+			s.State = "served"
+			nodes = append(nodes, n)
 		}
 		s.Nodes = append(s.Nodes, status)
 	}

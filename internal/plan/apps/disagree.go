@@ -24,7 +24,8 @@ func (d *decision) settle(offers []offer) group {
 	winner := slices.MinFunc(slices.Collect(maps.Values(versions)), func(a, b group) int {
 		return cmp.Or(trueFirst(signed(a), signed(b)), cmp.Compare(b.votes(), a.votes()), compareAge(a[0], b[0]))
 	})
-	served, version := slices.Clone(winner), winner[0].version()
+	served := slices.Clone(winner)
+	version := winner[0].version()
 	for _, o := range offers {
 		if o.version() != version && d.joins(o, winner) {
 			served = append(served, o)
@@ -36,7 +37,8 @@ func (d *decision) settle(offers []offer) group {
 // joins reports whether an offer that differs from the winners is served along with them. This
 // keeps all machines in service during a rolling change of domains or key.
 func (d *decision) joins(o offer, winner group) bool {
-	w, name := winner[0], string(o.Service)
+	w := winner[0]
+	name := string(o.Service)
 	isServed := func(domain string) bool { _, found := slices.BinarySearch(w.allowed, domain); return found }
 	switch lacks := slices.IndexFunc(w.allowed, func(domain string) bool { return d.rules.forbids(o, domain) != "" }); {
 	case o.Protocol != w.Protocol:

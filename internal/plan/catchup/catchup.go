@@ -173,7 +173,8 @@ func (s *Schedule) nextPeer(j *job) (_ core.MemberID, ok bool) {
 // Done records the result of a fetch. It reports whether err differs from the want's last result, so
 // that a lasting error can be logged once.
 func (s *Schedule) Done(f Fetch, err error, now mono.Time) (isNew bool) {
-	l, j := link{f.Kind, f.From}, f.job
+	l := link{f.Kind, f.From}
+	j := f.job
 	s.running[l]--
 	if s.running[l] == 0 {
 		delete(s.running, l)
@@ -184,7 +185,7 @@ func (s *Schedule) Done(f Fetch, err error, now mono.Time) (isNew bool) {
 	switch {
 	case err == nil:
 		j.since = now
-		j.satisfied = j.satisfied || j.Once && f.Version == j.Version
+		j.satisfied = j.satisfied || (j.Once && f.Version == j.Version)
 	case f.Version == j.Version:
 		j.failures++
 		if j.tries < len(j.From) {

@@ -64,7 +64,8 @@ func (a *absence) update(now mono.Time, listed bool, life time.Duration) {
 		// After a start, a node's source may just not have responded yet.
 		left := a.since != 0 && (a.wasListed || now.Sub(a.since) >= podDrainLife)
 		a.returned = a.returned || left
-		a.wasListed, a.since = true, 0
+		a.wasListed = true
+		a.since = 0
 		return
 	}
 	if a.since == 0 {

@@ -52,7 +52,7 @@ func (c *clusterState) nodesOfUnknownAgents(pool core.PoolID) (ids []core.NodeID
 			continue
 		}
 		for agent, nodes := range p.lists.AgentNodes[pool] {
-			if own := c.peers[agent]; own == nil || own.lists == nil && !c.willNotReturn(agent) {
+			if own := c.peers[agent]; own == nil || (own.lists == nil && !c.willNotReturn(agent)) {
 				ids = append(ids, nodes...)
 			}
 		}

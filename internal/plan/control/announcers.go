@@ -26,7 +26,7 @@ func (w *World) reportAnnouncers(now mono.Time) {
 	for _, id := range c.knownMembers() {
 		p := c.peers[id]
 		// A member with a duplicate name that is unreachable has exited or been renamed.
-		if len(p.announced) == 0 || !p.reachable && id != id.Name() {
+		if len(p.announced) == 0 || (!p.reachable && id != id.Name()) {
 			continue
 		}
 		if deadline := p.since.Add(announceTimeout); p.reachable && p.announcedBy != p.member.Incarnation {

@@ -11,7 +11,8 @@ import (
 )
 
 func TestAnnouncementExpiry(t *testing.T) {
-	self, other := core.Member{ID: "lb", Roles: core.Balancer, Incarnation: core.Incarnation{1}}, core.Member{ID: "other", Roles: core.Agent, Incarnation: core.Incarnation{2}}
+	self := core.Member{ID: "lb", Roles: core.Balancer, Incarnation: core.Incarnation{1}}
+	other := core.Member{ID: "other", Roles: core.Agent, Incarnation: core.Incarnation{2}}
 	app := core.Member{ID: "app", Roles: core.Agent, Incarnation: core.Incarnation{3}}
 	restarted := app
 	restarted.Incarnation[0]++
@@ -25,7 +26,9 @@ func TestAnnouncementExpiry(t *testing.T) {
 		"an older version": {reachable(restarted), 50 * time.Second, true, 20 * time.Second, false},
 		"cut off":          {restart, true, 55 * time.Minute, true, reachable(other), 9 * time.Minute, true, 2 * time.Minute, false},
 	} {
-		w, now, counts := NewWorld(Origin{Self: self}), mono.Time(1), false
+		w := NewWorld(Origin{Self: self})
+		now := mono.Time(1)
+		counts := false
 		step := func(e Event) {
 			for _, a := range w.Step(now, e) {
 				if a, ok := a.(Announced); ok {
@@ -43,7 +46,8 @@ func TestAnnouncementExpiry(t *testing.T) {
 					step(Tick{})
 				}
 			case string:
-				w, counts = NewWorld(Origin{Self: self, SavedPeers: w.SavedPeers()}), false
+				w = NewWorld(Origin{Self: self, SavedPeers: w.SavedPeers()})
+				counts = false
 				step(Edited{})
 			case bool:
 				if counts != s {
@@ -56,10 +60,12 @@ func TestAnnouncementExpiry(t *testing.T) {
 
 // Otherwise "roost agent --pool pay" would bypass the token.
 func TestAnAnnouncedPoolTakesNoNodesFromOthers(t *testing.T) {
-	self, app := core.Member{ID: "lb", Roles: core.Balancer, Incarnation: core.Incarnation{1}}, core.Member{ID: "app", Roles: core.Agent, Incarnation: core.Incarnation{2}}
+	self := core.Member{ID: "lb", Roles: core.Balancer, Incarnation: core.Incarnation{1}}
+	app := core.Member{ID: "app", Roles: core.Agent, Incarnation: core.Incarnation{2}}
 	cfg := twoNodes(1)
 	cfg.Pools[0].Announced = true
-	id, nodes := cfg.Pools[0].ID, []core.Node{{ID: "stranger", Addr: "10.9.9.9:80", Weight: core.WeightOne, Sources: []core.Source{{Kind: "file"}}}}
+	id := cfg.Pools[0].ID
+	nodes := []core.Node{{ID: "stranger", Addr: "10.9.9.9:80", Weight: core.WeightOne, Sources: []core.Source{{Kind: "file"}}}}
 	w := NewWorld(Origin{Self: self})
 	snap, _ := steps(t, w, Configured{cfg}, MembersChanged{[]core.Member{self, app}},
 		PeerMessage{app, Lists{Pools: []PoolList{{id, core.Intent{Nodes: nodes}}}, Listings: []core.Listing{{Pool: id, Nodes: nodes}, {Pool: "typo", Nodes: nodes}}}},
@@ -76,10 +82,13 @@ func TestAnAnnouncedPoolTakesNoNodesFromOthers(t *testing.T) {
 // service of the same name.
 func TestUnannouncedNodeIsNotUsedAsALastResort(t *testing.T) {
 	for _, owner := range []core.Ownership{core.Shared, core.Available} {
-		cfg, w := twoNodes(1), NewWorld(Origin{})
-		cfg.Pools[0].Announced, cfg.Pools[0].Intent.Policy.Owner = true, owner
+		cfg := twoNodes(1)
+		w := NewWorld(Origin{})
+		cfg.Pools[0].Announced = true
+		cfg.Pools[0].Intent.Policy.Owner = owner
 		steps(t, w, Configured{cfg})
-		p, signed := w.pools[0], cfg.Pools[0]
+		p := w.pools[0]
+		signed := cfg.Pools[0]
 		signed.Intent.Nodes = []core.Node{{ID: "c", Addr: "10.0.0.3:80", Weight: core.WeightOne}}
 		p.configure(&signed)
 		w.updatePool(2, p, nil)

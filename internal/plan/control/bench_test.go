@@ -82,7 +82,8 @@ func BenchmarkTickOf3000PoolsOfWhichOneHasRequests(b *testing.B) {
 		p.ID = core.PoolID(fmt.Sprint("fn", i))
 		cfg.Pools = append(cfg.Pools, p)
 	}
-	w, now := NewWorld(newOrigin(1)), mono.Time(routineGap)
+	w := NewWorld(newOrigin(1))
+	now := mono.Time(routineGap)
 	w.Step(0, Configured{cfg})
 	for b.Loop() {
 		now = now.Add(tickEvery)

@@ -11,27 +11,39 @@ import (
 // Of nine nodes, three fail all requests and three fail half of them.
 func TestErrorsNeverEmptyAPool(t *testing.T) {
 	for name, configure := range map[string]func(*core.Pool){
-		"cache":         func(*core.Pool) {},
-		"fallback":      func(p *core.Pool) { p.Settings.RefuseUnhealthy = true },
-		"sessions":      func(p *core.Pool) { p.Settings.Keeps, p.Settings.Remember = core.KeepsSessions, time.Hour },
-		"conversations": func(p *core.Pool) { p.Settings.Keeps, p.Settings.Remember = core.KeepsConversations, time.Hour },
-		"rooms":         func(p *core.Pool) { p.Settings.Keeps, p.Intent.Policy.Owner = core.KeepsRooms, core.Available },
+		"cache":    func(*core.Pool) {},
+		"fallback": func(p *core.Pool) { p.Settings.RefuseUnhealthy = true },
+		"sessions": func(p *core.Pool) {
+			p.Settings.Keeps = core.KeepsSessions
+			p.Settings.Remember = time.Hour
+		},
+		"conversations": func(p *core.Pool) {
+			p.Settings.Keeps = core.KeepsConversations
+			p.Settings.Remember = time.Hour
+		},
+		"rooms": func(p *core.Pool) {
+			p.Settings.Keeps = core.KeepsRooms
+			p.Intent.Policy.Owner = core.Available
+		},
 	} {
-		c, cfg := newTestCluster(t, "lb1"), fleetConfig(core.Shared, "abcdefghi")
+		c := newTestCluster(t, "lb1")
+		cfg := fleetConfig(core.Shared, "abcdefghi")
 		cfg.Pools[0].Settings.Moves = core.MoveSettings{}
-		cfg.Pools[0].Health.Burst, cfg.Pools[0].Health.Eject = 5, time.Minute
+		cfg.Pools[0].Health.Burst = 5
+		cfg.Pools[0].Health.Eject = time.Minute
 		configure(&cfg.Pools[0])
 		c.gossip()
 		c.all(Configured{cfg})
 		c.runFor(6 * time.Second)
-		fewest, sent := 9, 0
+		fewest := 9
+		sent := 0
 		serve := func(d time.Duration, faulty bool, others core.Sample, inFlight int64) {
 			for tick := range int(d / tickEvery) {
 				for i, n := range c.pool("lb1").Nodes {
 					s := others
 					if n.EffectiveWeight == 0 {
 						continue
-					} else if faulty && (i < 3 || i < 6 && tick%2 == 0) {
+					} else if faulty && (i < 3 || (i < 6 && tick%2 == 0)) {
 						s = core.Sample{Result: core.Failed, Client: uint8(tick % 64)}
 						n.Live.Errors.Add(1)
 					}

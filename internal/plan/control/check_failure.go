@@ -24,7 +24,7 @@ func (p *pool) commonCheckFailure() (common core.CheckFailure) {
 	for _, n := range p.nodes {
 		switch {
 		case !n.listed || n.hold != nil:
-		case n.health.State != core.Unhealthy || n.checkFailure == "" || common != "" && n.checkFailure != common:
+		case n.health.State != core.Unhealthy || n.checkFailure == "" || (common != "" && n.checkFailure != common):
 			return ""
 		default:
 			common = n.checkFailure

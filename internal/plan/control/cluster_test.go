@@ -192,7 +192,8 @@ func moved(a, b *core.Table) (n int) {
 func (c *testCluster) configure(nodes map[core.MemberID][]string) {
 	for _, id := range c.ids() {
 		cfg := twoNodes(1)
-		cfg.Pools[0].Intent.Nodes, cfg.Pools[0].Settings.Relay = nil, c.relay
+		cfg.Pools[0].Intent.Nodes = nil
+		cfg.Pools[0].Settings.Relay = c.relay
 		for _, n := range nodes[id] {
 			cfg.Pools[0].Intent.Nodes = append(cfg.Pools[0].Intent.Nodes, core.Node{ID: core.NodeID(n), Addr: n + ":80", Weight: core.WeightOne,
 				Sources: []core.Source{{Kind: "flag"}}})
@@ -283,7 +284,9 @@ func TestBalancerLosingPeersOneByOneGainsNoMajority(t *testing.T) {
 		c.agreed()
 		c.split = func(x, y core.MemberID) bool { return (x == lost) != (y == lost) }
 		rest := slices.DeleteFunc(c.ids(), func(id core.MemberID) bool { return id == lost })
-		one, two, alone := c.balancers[rest[0]].Member, c.balancers[rest[1]].Member, c.balancers[lost].Member
+		one := c.balancers[rest[0]].Member
+		two := c.balancers[rest[1]].Member
+		alone := c.balancers[lost].Member
 		c.step(lost, MembersChanged{[]core.Member{alone, two}}) // it has not yet noticed that two is unreachable as well
 		c.run(10)
 		for _, id := range rest {
@@ -379,7 +382,8 @@ func TestNewLeaseHolderPublishesItsOwnEpoch(t *testing.T) {
 }
 
 func TestDrainDeadlinePassesWhilePeerListsFailToBuild(t *testing.T) {
-	a, b := core.Member{ID: "a", Incarnation: core.Incarnation{1}, Roles: core.Balancer}, core.Member{ID: "b", Incarnation: core.Incarnation{2}, Roles: core.Balancer}
+	a := core.Member{ID: "a", Incarnation: core.Incarnation{1}, Roles: core.Balancer}
+	b := core.Member{ID: "b", Incarnation: core.Incarnation{2}, Roles: core.Balancer}
 	lists := func(ids ...core.NodeID) Event {
 		l := PoolList{ID: "fn"}
 		for _, id := range ids {
@@ -431,7 +435,8 @@ func TestNodeListsOfSilentMembersExpire(t *testing.T) {
 		role   core.Roles
 		others []core.MemberID
 	}{{core.Balancer, []core.MemberID{"a"}}, {core.Balancer, []core.MemberID{"a", "b", "c"}}, {core.Agent, []core.MemberID{"a", "b", "c"}}} {
-		c, role := newTestCluster(t, append(of.others, "d")...), of.role
+		c := newTestCluster(t, append(of.others, "d")...)
+		role := of.role
 		c.balancers["d"].Roles = role
 		c.gossip()
 		c.configure(map[core.MemberID][]string{"a": {"n0", "n1"}, "b": {"n0", "n1"}, "c": {"n0", "n1"}, "d": {"n0", "n1", "n2"}})
@@ -586,7 +591,8 @@ func TestPreviewWorksWhileConfigurationsDiffer(t *testing.T) {
 	c.run(100)
 	lead := c.balancers["a"].w.cluster.leader()
 	follow := map[core.MemberID]core.MemberID{"a": "b", "b": "a"}[lead]
-	leader, follower := c.balancers[lead], c.balancers[follow]
+	leader := c.balancers[lead]
+	follower := c.balancers[follow]
 	cfg := twoNodes(2)
 	cfg.Pools[0].Intent.Pins = []core.PinIntent{{Key: "/x", Nodes: []core.NodeID{"a"}}}
 	cfg.Pools[0].Intent.Policy.Homes++

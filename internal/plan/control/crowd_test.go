@@ -13,7 +13,8 @@ import (
 func largeCluster(tb testing.TB) (w *World, now mono.Time, others []core.Member) {
 	cfg := twoNodes(1)
 	p := &cfg.Pools[0]
-	p.Intent.Nodes, p.Intent.Policy.Owner = nil, core.Available
+	p.Intent.Nodes = nil
+	p.Intent.Policy.Owner = core.Available
 	for i := range 1000 {
 		p.Intent.Nodes = append(p.Intent.Nodes, core.Node{ID: core.NodeID(fmt.Sprintf("n%d", i)), Addr: fmt.Sprintf("10.0.%d.%d:80", i>>8, i&255), Weight: core.WeightOne})
 	}

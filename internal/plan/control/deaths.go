@@ -94,7 +94,7 @@ func (w *World) noteReported(now mono.Time, key nodeKey, mine Reach) {
 	c := &w.cluster
 	unreachable := mine.unreachable()
 	for _, id := range c.balancers {
-		unreachable = unreachable || c.knowsPool(c.peers[id], key.pool) && c.peers[id].reports[key].Reach.unreachable()
+		unreachable = unreachable || (c.knowsPool(c.peers[id], key.pool) && c.peers[id].reports[key].Reach.unreachable())
 	}
 	if c.isReported(key) == unreachable {
 		return
@@ -151,7 +151,9 @@ func (w *World) agreeOnDeath(now mono.Time, p *pool, n *node) {
 		return
 	}
 	var all outage.Findings
-	silent, pending, observers := 0, false, 0
+	silent := 0
+	pending := false
+	observers := 0
 	for _, id := range c.balancers {
 		found := n.report(p)
 		if id != c.self.ID {
@@ -163,7 +165,7 @@ func (w *World) agreeOnDeath(now mono.Time, p *pool, n *node) {
 		observers++
 		all.Serving = all.Serving || found.Serving
 		all.Connects = all.Connects || found.Connects
-		all.Counts = all.Counts || found.Reach.unreachable() && !found.InDoubt
+		all.Counts = all.Counts || (found.Reach.unreachable() && !found.InDoubt)
 		switch found.Reach {
 		case Reached:
 			n.recover(p.healthSettings(n))
@@ -218,7 +220,7 @@ func (c *clusterState) knowsPool(p *peer, pool core.PoolID) bool {
 	if p.state != (State{}) && p.state.Store != c.store {
 		return false
 	}
-	return p.member.ID == c.self.ID || p.lists != nil && p.lists.hasPool(pool)
+	return p.member.ID == c.self.ID || (p.lists != nil && p.lists.hasPool(pool))
 }
 
 // frozen reports whether an apparently dead node in an exclusive pool keeps its keys for now. That
@@ -228,7 +230,8 @@ func (w *World) frozen(now mono.Time, p *pool, n *node) bool {
 	if p.conf.Intent.Policy.Owner == core.Shared || now.Sub(n.health.Since) >= freezeTimeout || w.cluster.decides() {
 		return false
 	}
-	lost, listed := 0, 0
+	lost := 0
+	listed := 0
 	for _, o := range p.nodes {
 		if o.listed {
 			listed++
@@ -324,10 +327,12 @@ func (w *World) shouldProbe(p *pool, n *node) bool {
 	if c.isReported(nodeKey{p.conf.ID, n.conf.ID}) || n.health.State == core.Unhealthy || n.health.State == core.Degraded {
 		return true
 	}
-	better, mine := 0, score(n.conf.ID, c.self.ID)
+	better := 0
+	mine := score(n.conf.ID, c.self.ID)
 	for _, id := range c.balancers {
-		if s := score(n.conf.ID, id); (s > mine || s == mine && id < c.self.ID) && c.knowsPool(c.peers[id], p.conf.ID) {
-			if better++; better == probersPerNode {
+		if s := score(n.conf.ID, id); (s > mine || (s == mine && id < c.self.ID)) && c.knowsPool(c.peers[id], p.conf.ID) {
+			better++
+			if better == probersPerNode {
 				return false
 			}
 		}

@@ -11,7 +11,10 @@ import (
 
 func reportOnA(reach Reach) []NodeReport { return []NodeReport{{Pool: "fn", Node: "a", Reach: reach}} }
 
-func ejecting(p *core.Pool) { p.Health.Burst, p.Health.Eject = 5, time.Minute }
+func ejecting(p *core.Pool) {
+	p.Health.Burst = 5
+	p.Health.Eject = time.Minute
+}
 
 func TestBalancerReportsItsOwnEvidenceOnANodeThatAPeerLost(t *testing.T) {
 	for name, c := range map[string]struct {
@@ -114,8 +117,10 @@ func TestUncheckedNewcomerDoesNotInheritTheKeysOfAFailedPool(t *testing.T) {
 
 func TestFiveBalancersShareTheChecksSoThatEachNodeGetsThree(t *testing.T) {
 	const nodes = "abcdefghijklmnopqrst"
-	ids, cfg := strings.Fields("lb1 lb2 lb3 lb4 lb5"), cacheConfig(nodes)
-	o, checks := withTable(t, savedBy("lb1", "lb1"), cfg), map[core.NodeID]int{}
+	ids := strings.Fields("lb1 lb2 lb3 lb4 lb5")
+	cfg := cacheConfig(nodes)
+	o := withTable(t, savedBy("lb1", "lb1"), cfg)
+	checks := map[core.NodeID]int{}
 	for i, id := range ids {
 		o.Self = member(core.MemberID(id))
 		s := joined(t, o, cfg, strings.Join(slices.Concat(ids[:i], ids[i+1:]), ", "))

@@ -96,7 +96,9 @@ func (f *fork) try() (*preview.Draft, error) {
 	t := &preview.Draft{Change: f.change, Edits: f.edits, Next: next, Foreign: f.foreign, Delayed: f.delayed}
 	if m := f.pool.mover; m != nil && f.base.current != nil {
 		m.Observe(f.now, f.groups)
-		f.base.groups, t.Loads, t.Stopped = m, m.Loads(), m.rebalance.State == Stopped
+		f.base.groups = m
+		t.Loads = m.Loads()
+		t.Stopped = m.rebalance.State == Stopped
 		t.Awaited = m.Awaited()
 	}
 	t.Remembered = f.remembered
@@ -130,8 +132,9 @@ func (p *plan) explains(t *core.Table) bool {
 	_, pins := countSlots(t)
 	differs := func(pin core.PinIntent) bool {
 		k := t.Hash.Sum([]byte(pin.Key))
-		has, want := t.Exception(k), p.table.Exception(k)
-		return has == nil || len(has.Homes) != len(want.Homes) || pin.Homes == 0 && !slices.Equal(has.Homes, want.Homes)
+		has := t.Exception(k)
+		want := p.table.Exception(k)
+		return has == nil || len(has.Homes) != len(want.Homes) || (pin.Homes == 0 && !slices.Equal(has.Homes, want.Homes))
 	}
 	return t.Hash == p.table.Hash && t.Policy == p.table.Policy && slices.Equal(t.Roster, p.table.Roster) &&
 		pins == len(p.intent.Pins) && !slices.ContainsFunc(p.intent.Pins, differs)
@@ -148,7 +151,8 @@ func (f *fork) merge(e *core.Edits) *core.Pool {
 
 // view returns the view that requests would see, without live counters.
 func (f *fork) view(conf *core.Pool, t *core.Table) core.PoolView {
-	p, unused := &f.pool, &core.Live{}
+	p := &f.pool
+	unused := &core.Live{}
 	p.configure(conf)
 	p.table = t
 	was := make(map[*node]string, len(p.allNodes))

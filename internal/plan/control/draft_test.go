@@ -140,7 +140,9 @@ func (c *testCluster) checkPreview(r *rand.Rand, change core.Change) bool {
 		}
 	}
 	var pins []core.PinMoved
-	keys, moved, to := map[core.KeyHash]float64{}, 0, map[core.NodeID]int{}
+	keys := map[core.KeyHash]float64{}
+	moved := 0
+	to := map[core.NodeID]int{}
 	for i := range 100 {
 		name := fmt.Sprint("key", i)
 		k := after.Table.Hash.Sum([]byte(name))
@@ -181,14 +183,16 @@ func (c *testCluster) preview(id core.MemberID, change core.Change, wantText str
 }
 
 func TestPreviewOfAStepwiseDrainIsStableAndHasNoSideEffects(t *testing.T) {
-	c, twin := newFleet(t, core.Available, "lb1"), newFleet(t, core.Available, "lb1")
+	c := newFleet(t, core.Available, "lb1")
+	twin := newFleet(t, core.Available, "lb1")
 	p, edit := c.preview("lb1", drainOf("a"), fmt.Sprintf("%03d long connections move group by group", c.moves("lb1").Nodes[0].Connections%1000))
 	if !p.InSteps || len(p.Slots) > 0 || p.Later.Share < 0.45 || p.Later.Share > 0.55 {
 		t.Errorf("preview of the drain: %+v; want InSteps, no slots moved at once, and about half of the keys later", p)
 	}
 	c.all(edit)
 	twin.all(edit)
-	undrain, b := core.LiftHold{Pool: "fn", Node: "a"}, c.balancers["lb1"]
+	undrain := core.LiftHold{Pool: "fn", Node: "a"}
+	b := c.balancers["lb1"]
 	first, _ := c.preview("lb1", undrain, "Then a rebalance")
 	table := b.snap.Pools[0].Table
 	c.run(5)
@@ -255,7 +259,8 @@ func BenchmarkPreviewAmong1000Nodes(b *testing.B) {
 }
 
 func TestFollowersPreviewWarnsIfItsConfigurationDiffersFromTheTable(t *testing.T) {
-	acme, wide := pinnedTo("acme", "a"), core.PinIntent{Key: "wide", Homes: 1}
+	acme := pinnedTo("acme", "a")
+	wide := core.PinIntent{Key: "wide", Homes: 1}
 	renamed := cacheConfig("ab", withPins(acme, wide))
 	renamed.Cluster = "renamed"
 	s := ledBy(t, "p", cacheConfig("ab", withPins(acme, wide)))
@@ -321,7 +326,8 @@ func TestPreviewRefusesToDrainTheOnlyCheckedNode(t *testing.T) {
 }
 
 func TestPreviewOfAPeersPoolWithoutATableIsRefused(t *testing.T) {
-	s, invalid := joined(t, savedBy("p", "me p"), noPools(), "p"), listsWith("ab")
+	s := joined(t, savedBy("p", "me p"), noPools(), "p")
+	invalid := listsWith("ab")
 	invalid.Pools[0].Intent.Policy.Homes = 0
 	s.from("p", invalid)
 	_, err := s.World().fork(s.now, drainOf("a")).try()

@@ -36,7 +36,8 @@ func (d drainEnds) of(h core.Hold, now mono.Time, offset mono.Offset) mono.Time 
 
 // overdueAt returns the test for deadlines that have passed at now. Any goroutine may use it.
 func (w *World) overdueAt(now mono.Time) intent.Overdue {
-	ends, offset := w.drainEnds, w.offset
+	ends := w.drainEnds
+	offset := w.offset
 	return func(h core.Hold) bool { return now >= ends.of(h, now, offset) }
 }
 

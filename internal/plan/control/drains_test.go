@@ -55,8 +55,10 @@ func TestDrainOfAnAbsentNodeExpiresOnlyIfItHasNoName(t *testing.T) {
 		{"consul", address, false, machineDrainLife},
 		{"docker", "web", false, 0},
 	} {
-		cfg, now := twoNodes(1), mono.Time(1e18)
-		cfg.Pools[0].Intent.Nodes, cfg.Pools[0].Sources = nil, []core.NodeSource{{Scheme: c.scheme}}
+		cfg := twoNodes(1)
+		now := mono.Time(1e18)
+		cfg.Pools[0].Intent.Nodes = nil
+		cfg.Pools[0].Sources = []core.NodeSource{{Scheme: c.scheme}}
 		node := core.Node{ID: c.id, Addr: address, Weight: core.WeightOne}
 		without := core.Listing{Source: core.Source{Kind: c.scheme + ":app"}, Pool: "fn", Exact: true}
 		with := without

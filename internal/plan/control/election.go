@@ -87,7 +87,7 @@ func (c *clusterState) readOnly(id core.MemberID) bool {
 	if c.hasStore() && c.declinesInterim(id) {
 		return true
 	}
-	return id == c.self.ID && c.condition.ReadOnly || id != c.self.ID && c.peers[id].state.ReadOnly
+	return (id == c.self.ID && c.condition.ReadOnly) || (id != c.self.ID && c.peers[id].state.ReadOnly)
 }
 
 // yields reports whether a balancer must not lead because another balancer had its name first and
@@ -105,7 +105,7 @@ func (c *clusterState) peersSynced(now mono.Time) bool {
 	all := true
 	for _, id := range c.balancers {
 		p := c.peers[id]
-		unsynced := p.lists == nil || p.listsSaved || p.state != (State{}) && p.state.Store == c.store && p.state.Edits != c.editsDigest
+		unsynced := p.lists == nil || p.listsSaved || (p.state != (State{}) && p.state.Store == c.store && p.state.Edits != c.editsDigest)
 		if id != c.self.ID && unsynced && now.Sub(p.since) < syncTimeout {
 			c.setTimer(p.since.Add(syncTimeout))
 			all = false
@@ -123,7 +123,11 @@ func (w *World) leaseChanged(now mono.Time, e LeaseChanged) {
 	if e.Term != c.leaseTerm {
 		c.leasedAt = now
 	}
-	c.leaseTerm, c.storeEpoch, c.maxTerm, c.proposed, w.facts = e.Term, e.Epoch, max(c.maxTerm, e.Term, e.Epoch.Term), nil, nil
+	c.leaseTerm = e.Term
+	c.storeEpoch = e.Epoch
+	c.maxTerm = max(c.maxTerm, e.Term, e.Epoch.Term)
+	c.proposed = nil
+	w.facts = nil
 	if c.storeBehind() {
 		w.log(slog.LevelWarn, "the store is behind the tables in use: it was unavailable, or a backup was restored; keeping the current tables and storing them again",
 			slog.String("epoch", c.manifest.Epoch.String()), slog.String("store", e.Epoch.String()))
@@ -133,7 +137,8 @@ func (w *World) leaseChanged(now mono.Time, e LeaseChanged) {
 
 // conditionChanged records a new Condition of this balancer, which may decide whether it leads.
 func (w *World) conditionChanged(now mono.Time, to Condition) {
-	w.cluster.condition, w.facts = to, nil
+	w.cluster.condition = to
+	w.facts = nil
 	if w.cluster.doesWithoutStore() {
 		w.cluster.adoptUnconfirmed(now)
 	}

@@ -13,7 +13,8 @@ const testGrace = 10 * time.Second
 
 func graceConfig(owner core.Ownership, nodes string) Configured {
 	cfg := fleetConfig(owner, nodes)
-	cfg.Pools[0].Settings.Moves.Grace, cfg.Pools[0].Settings.Moves.Remember = testGrace, time.Hour
+	cfg.Pools[0].Settings.Moves.Grace = testGrace
+	cfg.Pools[0].Settings.Moves.Remember = time.Hour
 	return Configured{cfg}
 }
 
@@ -202,7 +203,8 @@ func TestStrictBalancerWithoutStateWaitsForASeed(t *testing.T) {
 }
 
 func TestRecoveringNodeKeepsItsIdleConnections(t *testing.T) {
-	c, cfg := newGraceFleet(t, "lb1"), graceConfig(core.Available, "ab")
+	c := newGraceFleet(t, "lb1")
+	cfg := graceConfig(core.Available, "ab")
 	cfg.Pools[0].Health.Rise = 2
 	c.all(cfg)
 	c.all(fleetCensus())
@@ -233,7 +235,8 @@ func TestNodeThatHasClosedItsListenerLosesItsGroups(t *testing.T) {
 		"all nodes close":               {allClose: true},
 		"clients are refused too":       {usedPorts: []string{"api"}, dialFails: true, want: true},
 	} {
-		c, cfg := newGraceFleet(t, "lb1", "lb2"), graceConfig(core.Available, "ab")
+		c := newGraceFleet(t, "lb1", "lb2")
+		cfg := graceConfig(core.Available, "ab")
 		c.expectErrors = test.allClose
 		cfg.Pools[0].UsedPorts = test.usedPorts
 		cfg.Pools[0].RoutedPorts = test.routedPorts
@@ -272,9 +275,12 @@ func TestNodeThatHasClosedItsListenerLosesItsGroups(t *testing.T) {
 }
 
 func TestClosedPortMovesNoGroupWhileTheCheckedPortWorks(t *testing.T) {
-	c, cfg := newGraceFleet(t, "lb1"), graceConfig(core.Available, "ab")
+	c := newGraceFleet(t, "lb1")
+	cfg := graceConfig(core.Available, "ab")
 	p := &cfg.Pools[0]
-	p.UsedPorts, p.RoutedPorts, p.Settings.Moves.Grace = []string{"ws"}, []string{"", "ws"}, 0
+	p.UsedPorts = []string{"ws"}
+	p.RoutedPorts = []string{"", "ws"}
+	p.Settings.Moves.Grace = 0
 	for i := range p.Intent.Nodes {
 		p.Intent.Nodes[i].Ports = map[string]uint16{"ws": 81}
 	}
@@ -347,7 +353,8 @@ func TestJoinMovesNoGroupWhileNoNodePassesItsChecks(t *testing.T) {
 }
 
 func withGrace(p *core.Pool) {
-	p.Settings.Moves.Grace, p.Settings.Moves.Remember = testGrace, time.Hour
+	p.Settings.Moves.Grace = testGrace
+	p.Settings.Moves.Remember = time.Hour
 }
 
 func TestEachFailureGetsItsOwnGraceTimeAndLogLines(t *testing.T) {

@@ -86,7 +86,8 @@ func (w *World) sendGroups(now mono.Time) {
 		own.groups = g // identical slices compare faster next time
 		return
 	}
-	own.groups, w.groupsGap = g, 0
+	own.groups = g
+	w.groupsGap = 0
 	for i := range g.Pools {
 		w.groupsGap += time.Duration(len(g.Pools[i].Slots)+min(len(g.Pools[i].Ranges), rangesAsSlots)) * sendIntervalPerSlot
 		if ranges := g.Pools[i].Ranges; ranges.HasFine() {
@@ -144,10 +145,13 @@ type recentUse struct {
 func (w *World) collectUse(now mono.Time, p *pool) {
 	r := &p.mover.recent
 	if period := w.groupsGap + moves.StepEvery; now.Sub(r.began) >= period {
-		r.current, r.all, r.began = nil, r.current, now
+		r.all = r.current
+		r.current = nil
+		r.began = now
 	}
 	taken := p.mover.Reduce(p.live.Used.Load().Take())
-	r.current, r.all = r.current.Union(taken), r.all.Union(taken)
+	r.current = r.current.Union(taken)
+	r.all = r.all.Union(taken)
 }
 
 // has reports whether the balancer has open or waiting long connections in a pool.
@@ -199,7 +203,8 @@ func (w *World) probedMemory(p *pool, n *node) float64 {
 // memoryOf returns the memory use of a pool's nodes. Probe results take precedence over agents'
 // reports, because a program has better information about its own limit.
 func (w *World) memoryOf(p *pool) map[core.NodeID]float64 {
-	probed, reported := map[core.NodeID]float64{}, map[core.NodeID]float64{}
+	probed := map[core.NodeID]float64{}
+	reported := map[core.NodeID]float64{}
 	add := func(to map[core.NodeID]float64, reports []core.MemoryReport) {
 		for _, r := range reports {
 			if r.Pool == p.conf.ID {

@@ -69,7 +69,7 @@ func (p *peer) predatesInterim() bool { return p.lists != nil && !p.lists.KnowsI
 // made the current manifest is not skipped, because it does not report whether it still holds the lease.
 func (c *clusterState) declinesInterim(id core.MemberID) bool {
 	p := c.peers[id]
-	return c.isDraining(id) || p.predatesInterim() && p.member.Incarnation != c.epoch().Leader
+	return c.isDraining(id) || (p.predatesInterim() && p.member.Incarnation != c.epoch().Leader)
 }
 
 // needsStore reports whether t, which may be nil, may be changed only through the store; see rule 3.

@@ -10,7 +10,8 @@ import (
 
 // withService returns a balancer whose only node is a local service.
 func withService(t *testing.T, changes ...poolChange) (*stage, *core.LocalNode) {
-	cfg, local := cacheConfig("a", changes...), new(core.LocalNode)
+	cfg := cacheConfig("a", changes...)
+	local := new(core.LocalNode)
 	cfg.Pools[0].Intent.Nodes[0].Local = local
 	cfg.Pools[0].Intent.Nodes[0].Sleeps = true
 	s := standalone(t, cfg)

@@ -13,7 +13,9 @@ var checkFindsNoListener = core.ProbeResult{Refused: true, NotListening: true, R
 // withPorts gives the nodes a port named api, and routes the given ports.
 func withPorts(routed ...string) poolChange {
 	return func(p *core.Pool) {
-		p.Ports, p.UsedPorts, p.RoutedPorts = map[string]uint16{"api": 81}, []string{"api"}, routed
+		p.Ports = map[string]uint16{"api": 81}
+		p.UsedPorts = []string{"api"}
+		p.RoutedPorts = routed
 	}
 }
 

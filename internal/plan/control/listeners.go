@@ -44,10 +44,16 @@ func retiredView(v core.ListenerView, now []core.Listener, refs map[core.PoolID]
 	v.Retired = true
 	for i := range now {
 		if successor := &now[i]; successor.Service == "" && overlap(successor.Address, v.Address) && successor.Settings.Protocol == v.Settings.Protocol {
-			v.Routes, v.ByHost, v.ByPath, v.FieldNames, v.NeedsSNI = successor.Routes, successor.ByHost, successor.ByPath, successor.FieldNames, successor.NeedsSNI
+			v.Routes = successor.Routes
+			v.ByHost = successor.ByHost
+			v.ByPath = successor.ByPath
+			v.FieldNames = successor.FieldNames
+			v.NeedsSNI = successor.NeedsSNI
 			v.ByValue = successor.ByValue
 			set := &successor.Settings // these belong to Routes and FieldNames
-			v.Settings.Headers, v.Settings.RequestIDs, v.Settings.Restricted = set.Headers, set.RequestIDs, set.Restricted
+			v.Settings.Headers = set.Headers
+			v.Settings.RequestIDs = set.RequestIDs
+			v.Settings.Restricted = set.Restricted
 			return v
 		}
 	}
@@ -94,7 +100,8 @@ func withCurrentAuthPool(r *core.Route, refs map[core.PoolID]core.PoolRef) *core
 	case ref == r.Auth.Pool:
 		return r
 	}
-	moved, auth := *r, *r.Auth // copies, since earlier snapshots still use them
+	moved := *r // copies, since earlier snapshots still use them
+	auth := *r.Auth
 	auth.Pool = ref
 	moved.Auth = &auth
 	return &moved
@@ -110,5 +117,5 @@ func overlap(a, b string) bool {
 // isWildcard reports whether a listen host stands for all interfaces.
 func isWildcard(host string) bool {
 	ip, err := netip.ParseAddr(host)
-	return host == "" || err == nil && ip.Unmap().IsUnspecified()
+	return host == "" || (err == nil && ip.Unmap().IsUnspecified())
 }

@@ -9,16 +9,20 @@ import (
 
 // retire returns the view of a listener after a reload has removed it, along with the first of two pools.
 func retire(t *testing.T, l core.Listener, successors ...core.Listener) core.ListenerView {
-	before, after := cacheConfig("", func(p *core.Pool) { p.ID = "gone" }), cacheConfig("")
+	before := cacheConfig("", func(p *core.Pool) { p.ID = "gone" })
+	after := cacheConfig("")
 	before.Pools = append(before.Pools, after.Pools...)
-	l.Name, l.Address = "old", ":80"
-	before.Listeners, after.Listeners = []core.Listener{l}, successors
+	l.Name = "old"
+	l.Address = ":80"
+	before.Listeners = []core.Listener{l}
+	after.Listeners = successors
 	snap, _ := steps(t, NewWorld(newOrigin(1)), Configured{before}, Configured{after})
 	return snap.Listeners[0]
 }
 
 func TestRetiredListenerLetsNoRequestBypassAuthentication(t *testing.T) {
-	password, service := &core.Auth{Users: "/users"}, &core.Auth{PoolID: "fn", Pool: 1}
+	password := &core.Auth{Users: "/users"}
+	service := &core.Auth{PoolID: "fn", Pool: 1}
 	v := retire(t, core.Listener{Routes: []*core.Route{
 		{PoolID: "gone", Auth: password},
 		{PoolID: "fn", Pool: 1, Auth: &core.Auth{PoolID: "gone"}},
@@ -52,8 +56,12 @@ func TestRetiredTCPListenerSendsNoHTTPReply(t *testing.T) {
 
 func TestRetiredListenerTakesRestrictionsOnlyFromASuccessorOfItsKind(t *testing.T) {
 	for name, l := range map[string]core.Listener{"http": {}, "service": {Service: "db"}, "tcp": {Settings: core.ListenerSettings{Protocol: core.ServesTCP}}} {
-		l.ID, l.Address, l.ByValue, l.Settings.Restricted = 1, ":80", &core.ValueIndex{}, true
-		v, want := retire(t, core.Listener{}, l), name == "http"
+		l.ID = 1
+		l.Address = ":80"
+		l.ByValue = &core.ValueIndex{}
+		l.Settings.Restricted = true
+		v := retire(t, core.Listener{}, l)
+		want := name == "http"
 		if hasIndex := v.ByValue != nil; v.Settings.Restricted != want || hasIndex != want {
 			t.Errorf("successor %s: Restricted = %t, has its index = %t; want both %t", name, v.Settings.Restricted, hasIndex, want)
 		}

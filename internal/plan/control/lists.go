@@ -63,7 +63,7 @@ func (c *clusterState) ownLists(cfg *core.Config, listings []core.Listing) Lists
 // checkPeers rejects a change that a balancer running an older release cannot read. That balancer
 // would reject all later changes too.
 func (w *World) checkPeers(change core.Change) error {
-	if add, ok := change.(core.AddNode); !ok || len(add.Node.Ports) == 0 && add.Node.Public == "" {
+	if add, ok := change.(core.AddNode); !ok || (len(add.Node.Ports) == 0 && add.Node.Public == "") {
 		return nil
 	}
 	for _, id := range w.cluster.knownMembers() {
@@ -90,11 +90,13 @@ func (c *clusterState) addPeerLists(cfg *core.Config, listings []core.Listing) (
 	}
 	all := *cfg
 	all.Pools = make([]core.Pool, len(cfg.Pools))
-	known, announced := map[core.PoolID]bool{}, map[core.PoolID]bool{}
+	known := map[core.PoolID]bool{}
+	announced := map[core.PoolID]bool{}
 	for i := range cfg.Pools {
 		all.Pools[i] = cfg.Pools[i]
 		all.Pools[i].Intent.Nodes = nodesFrom(cfg.Pools[i].Intent.Nodes, c.self.ID)
-		known[cfg.Pools[i].ID], announced[cfg.Pools[i].ID] = true, cfg.Pools[i].Announced
+		known[cfg.Pools[i].ID] = true
+		announced[cfg.Pools[i].ID] = cfg.Pools[i].Announced
 	}
 	var sources []core.Listing
 	for _, l := range listings {
@@ -207,7 +209,8 @@ func (c *clusterState) stillListed(l *Lists) *Lists {
 		}
 		for _, n := range nodes {
 			if k := known[n.ID]; k.Weight > 0 {
-				n.Weight, n.Holds = k.Weight, k.Holds
+				n.Weight = k.Weight
+				n.Holds = k.Holds
 				kept = append(kept, n)
 			}
 		}

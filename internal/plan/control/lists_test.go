@@ -32,7 +32,8 @@ func TestNodesOfAgentsStayWhileABalancerIsRestarted(t *testing.T) {
 			if names(was) != "n1 n2 n3" {
 				t.Fatalf("before the restart, the table has %s, want n1 n2 n3", names(was))
 			}
-			id, other := core.MemberID("a"), core.MemberID("b")
+			id := core.MemberID("a")
+			other := core.MemberID("b")
 			if leads != (c.balancers["a"].w.cluster.leader() == id) {
 				id, other = other, id
 			}
@@ -42,7 +43,8 @@ func TestNodesOfAgentsStayWhileABalancerIsRestarted(t *testing.T) {
 			}
 
 			me := c.balancers[id]
-			me.moved, c.balancers[other].moved = 0, 0
+			me.moved = 0
+			c.balancers[other].moved = 0
 			o := me.disk.origin(50)
 			me.Member.Incarnation = core.Incarnation{50}
 			o.Self, o.SavedPeers = me.Member, me.w.SavedPeers()
@@ -105,9 +107,12 @@ func TestOldSavedPeerListsMoveNoKeys(t *testing.T) {
 
 		o := me.disk.origin(50)
 		me.Member.Incarnation = core.Incarnation{50}
-		o.Self, o.SavedPeers = me.Member, saved
+		o.Self = me.Member
+		o.SavedPeers = saved
 		c.now = c.now.Add(off)
-		me.w, me.moved, c.balancers = NewWorld(o), 0, map[core.MemberID]*testBalancer{id: me}
+		me.w = NewWorld(o)
+		me.moved = 0
+		c.balancers = map[core.MemberID]*testBalancer{id: me}
 		c.configure(nodes)
 		c.run(100)
 		if now := c.agreed(); me.moved > 0 || len(now.Voters) != len(prev.Voters) {
@@ -150,7 +155,8 @@ func TestStartingBalancerFetchesLeadersEditsFirst(t *testing.T) {
 	c.run(100)
 	lead := c.balancers["a"].w.cluster.leader()
 	off := map[core.MemberID]core.MemberID{"a": "b", "b": "a"}[lead]
-	me, leader := c.balancers[off], c.balancers[lead]
+	me := c.balancers[off]
+	leader := c.balancers[lead]
 	delete(c.balancers, off)
 	c.gossip()
 	changed := &core.Edits{Rev: 1, Pools: map[core.PoolID]core.PoolEdits{"fn": {Weights: map[core.NodeID]uint32{"a": 4 * core.WeightOne}}}}
@@ -161,11 +167,14 @@ func TestStartingBalancerFetchesLeadersEditsFirst(t *testing.T) {
 	o := me.disk.origin(50)
 	me.Member.Incarnation = core.Incarnation{50}
 	o.Self = me.Member
-	me.w, me.snap, c.balancers[off] = NewWorld(o), nil, me
+	me.w = NewWorld(o)
+	me.snap = nil
+	c.balancers[off] = me
 	c.gossip()
 	c.step(off, PeerMessage{leader.Member, leader.w.cluster.lastState})
 	c.step(off, PeerMessage{leader.Member, leader.w.cluster.ownLists(leader.w.cfg, nil)})
-	me.moved, leader.moved = 0, 0
+	me.moved = 0
+	leader.moved = 0
 	c.step(off, Edited{&core.Edits{}})
 	c.step(off, Configured{twoNodes(1)})
 	c.run(5)

@@ -17,7 +17,8 @@ func result[T any](value T, err error) any {
 
 func TestRunningLoopAnswersQueries(t *testing.T) {
 	clocktest.Run(t, func(t *testing.T) {
-		s, ctx := joined(t, savedBy("me", "me p"), cacheConfig("ab"), "p, agent, agent2 silent"), t.Context()
+		s := joined(t, savedBy("me", "me p"), cacheConfig("ab"), "p, agent, agent2 silent")
+		ctx := t.Context()
 		s.from("agent", Lists{})
 		go s.Run(ctx)
 		cfg, _, err := s.ClusterConfig(ctx)

@@ -189,7 +189,9 @@ func TestStatusReturnsACopy(t *testing.T) {
 			t.Fatal(err)
 		}
 		st := r.Status()
-		st.Listeners[0].Address, st.Pools[0].Nodes[0].Reason, st.Pools[0].ID = "127.0.0.1:39999", "mine", "mine"
+		st.Listeners[0].Address = "127.0.0.1:39999"
+		st.Pools[0].Nodes[0].Reason = "mine"
+		st.Pools[0].ID = "mine"
 		if st := r.Status(); st.Listeners[0].Address != ":8080" || st.Pools[0].Nodes[0].Reason != "" || st.Pools[0].ID != "fn" {
 			t.Errorf("after a caller changed its status, Status = %+v, want the original values", st)
 		}
@@ -373,7 +375,8 @@ func TestLoopCountsConnectionsTwiceASecondAndAnnouncesSnapshots(t *testing.T) {
 }
 
 func TestRequestsInFlightReachTheOtherBalancers(t *testing.T) {
-	s, peer := ledBy(t, "p", cacheConfig("ab")), ledBy(t, "p", cacheConfig("ab"))
+	s := ledBy(t, "p", cacheConfig("ab"))
+	peer := ledBy(t, "p", cacheConfig("ab"))
 	s.opts.ReportLoad = func(r loads.Report) { peer.do(LoadReported{member("q").Incarnation, r}) }
 	s.pool().Live.InFlight.Store(5)
 	s.node("a").Live.InFlight.Store(5)

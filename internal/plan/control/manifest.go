@@ -68,7 +68,8 @@ func (w *World) installOrPropose(now mono.Time, plans map[core.PoolID]*plan) {
 		changed = append(changed, &stamped)
 	}
 	if c.hasStore() && !c.interim {
-		c.proposed, c.unconfirmed = m, &heldManifest{manifest: m, tables: tables}
+		c.proposed = m
+		c.unconfirmed = &heldManifest{manifest: m, tables: tables}
 		w.do(Propose{m, changed})
 		return
 	}
@@ -95,7 +96,8 @@ func (c *clusterState) nextManifest(now mono.Time, tables map[core.PoolID]*core.
 		m.Voters, m.Unreachable = c.nextVoters(now, prev)
 		newTerm = m.Epoch.Term != c.leaseTerm
 	case c.self.ID == "": // a standalone balancer has no voters
-		m.Voters, m.Unreachable = nil, nil
+		m.Voters = nil
+		m.Unreachable = nil
 	case c.staysPair() && !c.wantsStrict:
 		m.Voters, m.Unreachable = c.nextOfPair(now, prev)
 	case c.majorityConfirmed():
@@ -108,7 +110,8 @@ func (c *clusterState) nextManifest(now mono.Time, tables map[core.PoolID]*core.
 		return nil
 	}
 	if newTerm {
-		m.Epoch.Term, m.Epoch.Seq = c.maxTerm+1, 0
+		m.Epoch.Term = c.maxTerm + 1
+		m.Epoch.Seq = 0
 		if c.manifest == nil {
 			// Start at a higher term with more voters, so that a balancer that started alone gives
 			// way to a group that started together. A term that it has only heard of belongs to tables that
@@ -147,7 +150,8 @@ func (c *clusterState) unusedTables(plan map[core.PoolID]*core.Table) []*core.Ta
 func (w *World) proposalFailed(now mono.Time, e core.Epoch) {
 	c := &w.cluster
 	if c.proposed != nil && c.proposed.Epoch == e {
-		c.proposed, c.unconfirmed = nil, nil
+		c.proposed = nil
+		c.unconfirmed = nil
 		c.setTimer(now.Add(proposeRetry))
 	}
 }
@@ -186,7 +190,8 @@ func (c *clusterState) newerPeers() (newest []*peer) {
 			continue
 		}
 		if order := p.state.Epoch.Compare(at); order > 0 {
-			newest, at = []*peer{p}, p.state.Epoch
+			newest = []*peer{p}
+			at = p.state.Epoch
 		} else if order == 0 && len(newest) > 0 {
 			newest = append(newest, p)
 		}
@@ -199,7 +204,9 @@ func (c *clusterState) newerPeers() (newest []*peer) {
 func (w *World) receive(now mono.Time, m *core.Manifest, tables []*core.Table) {
 	c := &w.cluster
 	if c.proposed != nil && m.Epoch == c.proposed.Epoch {
-		c.proposed, c.unconfirmed, c.storeEpoch = nil, nil, m.Epoch
+		c.proposed = nil
+		c.unconfirmed = nil
+		c.storeEpoch = m.Epoch
 	}
 	if c.manifest != nil && m.Epoch.Compare(c.manifest.Epoch) <= 0 {
 		if m.Epoch == c.manifest.Epoch && !maps.Equal(m.Tables, c.manifest.Tables) {
@@ -237,7 +244,10 @@ func (w *World) install(m *core.Manifest, tables map[core.PoolID]*core.Table) {
 			c.timer = 0 // the voter was removed, so rebuild without its lists
 		}
 	}
-	c.manifest, c.tables, c.maxTerm, w.facts = m, tables, max(c.maxTerm, m.Epoch.Term), nil
+	c.manifest = m
+	c.tables = tables
+	c.maxTerm = max(c.maxTerm, m.Epoch.Term)
+	w.facts = nil
 }
 
 // keepManifest emits a Keep action if this step installed a manifest. If the step installed

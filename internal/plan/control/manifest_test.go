@@ -79,7 +79,8 @@ func TestTablesAreStoredAgainAfterABackupWasRestored(t *testing.T) {
 func TestOutdatedOrIncompleteManifestIsIgnored(t *testing.T) {
 	s := ledBy(t, "p", cacheConfig("ab"))
 	current := s.disk.manifest
-	older, incomplete := s.laterManifest(0, cacheConfig("a")), s.laterManifest(1, cacheConfig("a"))
+	older := s.laterManifest(0, cacheConfig("a"))
+	incomplete := s.laterManifest(1, cacheConfig("a"))
 	older.Epoch.Term--
 	incomplete.Tables = nil
 	s.do(older, incomplete, ManifestReceived{Manifest: current})

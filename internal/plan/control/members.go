@@ -139,13 +139,23 @@ func (w *World) updateMembers(now mono.Time, members []core.Member) {
 		}
 		if p.member.Incarnation != m.Incarnation {
 			// The member restarted. Its old lists stay in effect until it sends new ones.
-			p.state, p.reports, p.since, p.forgotten = State{}, nil, now, false
-			p.groups, p.memory, p.caughtUp = Groups{}, nil, false
+			p.state = State{}
+			p.reports = nil
+			p.since = now
+			p.forgotten = false
+			p.groups = Groups{}
+			p.memory = nil
+			p.caughtUp = false
 			for id, q := range c.peers {
 				if q.member.Incarnation == m.Incarnation { // it had another name during a name conflict
-					p.state, p.reports, p.lists, p.listsSaved = q.state, q.reports, q.lists, q.listsSaved
-					p.announced, p.announcedBy = q.announced, q.announcedBy
-					p.groups, p.memory = q.groups, q.memory
+					p.state = q.state
+					p.reports = q.reports
+					p.lists = q.lists
+					p.listsSaved = q.listsSaved
+					p.announced = q.announced
+					p.announcedBy = q.announcedBy
+					p.groups = q.groups
+					p.memory = q.memory
 					delete(c.peers, id)
 				}
 			}
@@ -162,7 +172,9 @@ func (w *World) updateMembers(now mono.Time, members []core.Member) {
 	for _, id := range slices.Sorted(maps.Keys(c.peers)) {
 		p := c.peers[id]
 		if p.reachable != reachable[id] {
-			p.reachable, p.since, p.caughtUp = reachable[id], now, false
+			p.reachable = reachable[id]
+			p.since = now
+			p.caughtUp = false
 			if !p.reachable {
 				p.lost = p.member.Incarnation
 			} else if p.lost == p.member.Incarnation && p.member.Roles&core.Balancer != 0 {
@@ -191,8 +203,11 @@ func (w *World) updatePeer(now mono.Time, e PeerMessage) {
 		c.peers[e.From.ID] = p
 	}
 	if p.member.Incarnation != e.From.Incarnation && !p.reachable {
-		p.member, p.state, p.reports = e.From, State{}, nil
-		p.groups, p.memory = Groups{}, nil
+		p.member = e.From
+		p.state = State{}
+		p.reports = nil
+		p.groups = Groups{}
+		p.memory = nil
 	}
 	if p.member.Incarnation != e.From.Incarnation {
 		return // stale message from the peer's previous process
@@ -206,7 +221,8 @@ func (w *World) updatePeer(now mono.Time, e PeerMessage) {
 		p.ceded = ceded{}
 		w.rebuildWithSameInputs(now)
 	case Announcements:
-		p.announced, p.announcedBy = body.Services, e.From.Incarnation
+		p.announced = body.Services
+		p.announcedBy = e.From.Incarnation
 		w.reportAnnouncers(now)
 	case Groups:
 		p.groups = body
@@ -225,8 +241,10 @@ func (w *World) updatePeer(now mono.Time, e PeerMessage) {
 // balancer leads.
 func (w *World) updateState(now mono.Time, p *peer, s State) {
 	c := &w.cluster
-	prev, confirmed := p.state, c.majorityConfirmed()
-	p.state, w.facts = s, nil
+	prev := p.state
+	confirmed := c.majorityConfirmed()
+	p.state = s
+	w.facts = nil
 	c.noteCaughtUp()
 	if p.member.Roles&core.Balancer == 0 {
 		w.reportAnnouncers(now) // an agent's State only signals that it is leaving
@@ -245,7 +263,7 @@ func (w *World) updateState(now mono.Time, p *peer, s State) {
 	}
 	synced := s.Edits != prev.Edits && now.Sub(p.since) < syncTimeout
 	roleChanged := s.Condition != prev.Condition || s.Delegate != prev.Delegate || s.FormerName != prev.FormerName
-	mayChangeVoters := !confirmed && c.majorityConfirmed() || s.Epoch.Term != prev.Epoch.Term && c.hasApplicants()
+	mayChangeVoters := (!confirmed && c.majorityConfirmed()) || (s.Epoch.Term != prev.Epoch.Term && c.hasApplicants())
 	claimChanged := s.Lease != prev.Lease || s.Interim != prev.Interim
 	if synced || roleChanged || claimChanged || mayChangeVoters {
 		w.rebuildWithSameInputs(now)
@@ -302,8 +320,11 @@ func (w *World) sendToPeers(now mono.Time, tick bool) {
 	// this balancer as leader.
 	s.ReadOnly = s.ReadOnly || c.yields(c.self.ID)
 	s.Behind = w.missingState.behind
-	s.Lease, s.Interim = c.leaseTerm != 0, c.interim
-	s.Delegate, s.FormerName, s.Retires = c.seat.Delegate, c.formerName(), true
+	s.Lease = c.leaseTerm != 0
+	s.Interim = c.interim
+	s.Delegate = c.seat.Delegate
+	s.FormerName = c.formerName()
+	s.Retires = true
 	if w.cfg != nil {
 		s.Config = w.cfg.ClusterDigest.String()
 	}
@@ -322,7 +343,8 @@ func (w *World) sendToPeers(now mono.Time, tick bool) {
 		w.do(PublishTopic{c.ownLists(w.cfg, w.listings)})
 	}
 	if w.reportsPending && (tick || now.Sub(w.reportedAt) >= tickEvery) {
-		w.reportsPending, w.reportedAt = false, now
+		w.reportsPending = false
+		w.reportedAt = now
 		w.do(PublishTopic{w.nodeReports()})
 		w.do(Targets{w.probeTargets()}) // all balancers probe reported nodes
 	}

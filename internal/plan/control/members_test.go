@@ -19,7 +19,8 @@ func TestOnlyAnUnreachableMemberCanBeForgotten(t *testing.T) {
 
 func TestMessagesCountFromBeforeGossipListsAProcessUntilItIsReplaced(t *testing.T) {
 	s := joined(t, savedBy("me", "me"), noPools(), "")
-	newer, restarted := State{Epoch: core.Epoch{Era: 2}}, MembersChanged{[]core.Member{s.self, nextProcess("p")}}
+	newer := State{Epoch: core.Epoch{Era: 2}}
+	restarted := MembersChanged{[]core.Member{s.self, nextProcess("p")}}
 	s.from("p", newer)
 	s.from("p", Lists{})
 	s.reach("p")
@@ -76,7 +77,8 @@ func TestPeersLearnOfALeaveAndOfADuplicateName(t *testing.T) {
 	s.want("messages", len(s.sent), 1)
 	s.want("Leaving", lastSent[State](s).Leaving, true)
 	first := member("me@2")
-	first.NameTaken, s.self.NameTaken = false, true
+	first.NameTaken = false
+	s.self.NameTaken = true
 	s.do(MembersChanged{[]core.Member{s.self, first}})
 	s.want("ReadOnly under a duplicate name", lastSent[State](s).ReadOnly, true)
 	s.want("Yields", s.Yields(), true)

@@ -80,7 +80,7 @@ func (w *World) moveGroups(now mono.Time) {
 // skipsGroups reports whether observing the pool and planning a step would only repeat the last results.
 func (w *World) skipsGroups(now mono.Time, p *pool) bool {
 	m := p.mover
-	if !m.planned && w.cluster.leads(now) || !w.skipsObservation(now, p) {
+	if (!m.planned && w.cluster.leads(now)) || !w.skipsObservation(now, p) {
 		return false
 	}
 	w.followRebalance(now, p)
@@ -135,7 +135,7 @@ func (w *World) groupsUnder(p *pool, m *mover, t *core.Table) moves.Pool {
 func (w *World) followRebalance(now mono.Time, p *pool) {
 	m := p.mover
 	for peer := range w.cluster.partners(p.conf.ID) {
-		if r := peer.groups.Rebalances[p.conf.ID]; r.Rev > m.rebalance.Rev || r.Rev == m.rebalance.Rev && r.State > m.rebalance.State {
+		if r := peer.groups.Rebalances[p.conf.ID]; r.Rev > m.rebalance.Rev || (r.Rev == m.rebalance.Rev && r.State > m.rebalance.State) {
 			m.rebalance = r
 		}
 	}
@@ -176,7 +176,8 @@ func (w *World) requestRebalance(now mono.Time, e RebalanceAsked) {
 		w.do(Refuse{&core.ChangeError{Code: core.CodeBadChange, Text: fmt.Sprintf("cannot rebalance pool %q: it needs the owner setting, with moves enabled", e.Pool)}})
 		return
 	}
-	census, state := w.observeGroups(now, p, p.table), Running
+	census := w.observeGroups(now, p, p.table)
+	state := Running
 	if e.Stop {
 		state = Stopped
 	}
@@ -197,11 +198,13 @@ func (w *World) setRebalance(p *pool, to RebalanceState, cause string) {
 // takeStep plans the next step if this balancer leads, and reports whether the pool needs a new
 // table.
 func (w *World) takeStep(now mono.Time, p *pool) bool {
-	c, m := &w.cluster, p.mover
+	c := &w.cluster
+	m := p.mover
 	if !c.leadsFor(now, p.table) || c.proposed != nil || c.tables[p.conf.ID] != p.table || now < w.censusBy {
 		return false
 	}
-	step, even := m.Keep(p.table), false
+	step := m.Keep(p.table)
+	even := false
 	if now.Sub(m.pausedAt) >= moves.StepEvery/2 { // engines have had time to carry out the last step
 		all := w.isAuthoritative()
 		step, even = m.Next(moves.Scope{Relieve: all, Even: all && m.rebalance.State == Running})
@@ -331,7 +334,8 @@ func (p *pool) moveProgress(s, before *core.MovesStatus) (all []core.MoveProgres
 func (w *World) updateGroupStatus(p *pool, census *core.Census) {
 	m := p.mover
 	s := &core.MovesStatus{Rebalance: m.rebalance.State.String(), Strays: census.Strays, SplitGroups: len(census.Split), Waiting: census.Waiting, Nodes: m.Loads()}
-	s.Connections, s.WhenIdle = m.Counted(), p.conf.Settings.Moves.WhenIdle
+	s.Connections = m.Counted()
+	s.WhenIdle = p.conf.Settings.Moves.WhenIdle
 	s.Saturated = m.Saturated()
 	s.Largest, s.Progress = m.Largest(maxListedGroups), p.moveProgress(s, m.status)
 	if w.cfg.Admin.ShowKeys == core.ShowKeysNone {
@@ -348,7 +352,8 @@ func (w *World) updateGroupStatus(p *pool, census *core.Census) {
 			w.log(slog.LevelWarn, "node is short of memory, and gets no new groups", slog.String("pool", string(p.conf.ID)), slog.String("node", string(n.ID)), slog.Float64("memory", n.Memory))
 		}
 	}
-	m.status, p.facts = s, nil
+	m.status = s
+	p.facts = nil
 }
 
 // logLargeMoves logs the large groups that have a new owner, so that operators can migrate their

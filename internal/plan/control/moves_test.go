@@ -14,7 +14,9 @@ import (
 func fleetConfig(owner core.Ownership, nodes string) *core.Config {
 	cfg := twoNodes(1)
 	p := &cfg.Pools[0]
-	p.Intent.Nodes, p.Intent.Policy.Owner, p.Settings.Moves = nil, owner, core.MoveSettings{Rate: 600, PerMinute: 100}
+	p.Intent.Nodes = nil
+	p.Intent.Policy.Owner = owner
+	p.Settings.Moves = core.MoveSettings{Rate: 600, PerMinute: 100}
 	for _, r := range nodes {
 		n := core.Node{ID: core.NodeID(r | ' '), Addr: string(r|' ') + ":80", Weight: core.WeightOne, Sources: []core.Source{{Kind: "flag"}}}
 		if r < 'a' {
@@ -83,7 +85,8 @@ func TestABalancerOnStandbyLeavesTheRateToOthers(t *testing.T) {
 
 func TestNodesWithPortsWaitForOlderBalancers(t *testing.T) {
 	c := newFleet(t, core.Available, "lb1", "lb2")
-	w, add := c.balancers["lb1"].w, core.AddNode{Pool: "fn", Node: core.Node{ID: "c", Public: "c.example.com"}}
+	w := c.balancers["lb1"].w
+	add := core.AddNode{Pool: "fn", Node: core.Node{ID: "c", Public: "c.example.com"}}
 	if err := w.checkPeers(add); err != nil {
 		t.Errorf("checkPeers with current peers = %v, want nil", err)
 	}
@@ -108,7 +111,8 @@ func TestAnyBalancerStopsAndStartsARebalance(t *testing.T) {
 
 func TestADrainKeepsItsPaceOverAnUpgrade(t *testing.T) {
 	c := newFleet(t, core.Available, "lb1")
-	b, draining := c.balancers["lb1"], Configured{fleetConfig(core.Available, "Ab")}
+	b := c.balancers["lb1"]
+	draining := Configured{fleetConfig(core.Available, "Ab")}
 	c.all(draining)
 	c.run(5)
 	origin := b.disk.origin(9)
@@ -152,7 +156,8 @@ func TestProgressOfADrainCountsFromItsStart(t *testing.T) {
 func TestMinorityRefusesStrictKeysAndMovesWaitToSettle(t *testing.T) {
 	c := newFleet(t, core.Strict, "lb1", "lb2", "lb3")
 	view := func(id core.MemberID) *core.PoolView { return &c.balancers[id].snap.Pools[0] }
-	c.expectErrors, c.split = true, func(a, b core.MemberID) bool { return a == "lb1" || b == "lb1" }
+	c.expectErrors = true
+	c.split = func(a, b core.MemberID) bool { return a == "lb1" || b == "lb1" }
 	c.gossip()
 	if c.run(5); !view("lb1").Minority || view("lb2").Minority {
 		t.Errorf("Minority is %v on the isolated lb1 and %v on lb2, want true and false", view("lb1").Minority, view("lb2").Minority)
@@ -326,7 +331,8 @@ func TestRoomsOfAFailedNodeDoNotAllReturnAtOnce(t *testing.T) {
 func TestDrainTakesTwoStepsASecondAndThenRests(t *testing.T) {
 	cfg := roomsConfig("ab", func(p *core.Pool) { p.Settings.Moves.Rate = 100 })
 	cfg.Pools = append(cfg.Pools, roomsConfig("z", func(p *core.Pool) { p.ID = "other" }).Pools...)
-	s, census := standalone(t, cfg), roomsCensus()
+	s := standalone(t, cfg)
+	census := roomsCensus()
 	census.Pools = append(census.Pools, core.Census{Pool: "other", Waiting: 1})
 	s.do(census, editsWithDrain("a", 1, 0))
 	before := s.disk.manifest.Epoch.Seq

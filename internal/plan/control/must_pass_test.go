@@ -8,8 +8,10 @@ import (
 
 func withMustPass(p *core.Pool) {
 	p.Health.MustPass = true
-	p.Health.Rise, p.Health.Fall = 1, 3
-	p.Health.Eject, p.Health.SlowStart = 0, 0
+	p.Health.Rise = 1
+	p.Health.Fall = 3
+	p.Health.Eject = 0
+	p.Health.SlowStart = 0
 }
 
 func keepingSessions(p *core.Pool) { p.Settings.Keeps = core.KeepsSessions }

@@ -31,7 +31,8 @@ func newestListings(all []core.Listing) []core.Listing {
 		if l.Scope == "" {
 			continue
 		}
-		key, anyScope := source{l.Pool, l.Source.Kind, l.Scope}, source{pool: l.Pool, kind: l.Source.Kind}
+		key := source{l.Pool, l.Source.Kind, l.Scope}
+		anyScope := source{pool: l.Pool, kind: l.Source.Kind}
 		if other, ok := newest[key]; !ok || compareListings(&l, &other) > 0 {
 			newest[key] = l
 		}

@@ -129,8 +129,10 @@ func TestListingsOfOlderReleasesCountUnlessTheyAreLeftovers(t *testing.T) {
 		"older, from the peer's host": {"docker:app", "", 50, true, "a b"},
 	} {
 		s := joined(t, savedBy("me", "me p"), cacheConfig(""), "p")
-		own, other := podListing("prod", 2, 100, "a"), listingFrom(podListing(c.scope, 1, c.rev, "b"), "p")
-		own.Source.Kind, other.Source.Kind = c.kind, c.kind
+		own := podListing("prod", 2, 100, "a")
+		other := listingFrom(podListing(c.scope, 1, c.rev, "b"), "p")
+		own.Source.Kind = c.kind
+		other.Source.Kind = c.kind
 		s.do(Listed{own})
 		s.from("p", Lists{KnowsScopes: c.knowsScopes, Listings: []core.Listing{other}})
 		s.want(name+": table", s.tableNodes(), c.want)

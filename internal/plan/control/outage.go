@@ -72,7 +72,7 @@ func (p *pool) dismissedKeys(now mono.Time, n *node) *core.KeyList {
 // isDead reports whether requests treat n as dead. Stranded nodes count only all at once: then no room changes its
 // owner, and the pool's fallback applies.
 func (p *pool) isDead(n *node) bool {
-	return n.dead || p.stranded && n.rooms == outage.RoomsStranded
+	return n.dead || (p.stranded && n.rooms == outage.RoomsStranded)
 }
 
 // isServing reports whether a node that fails its health checks still has live long connections
@@ -88,7 +88,8 @@ func (w *World) isServing(now mono.Time, p *pool, n *node) bool {
 		return false
 	}
 	// A recovering node passes probes for a while before it counts as healthy again.
-	responds, lastData := n.outage.RejectsChecks() || n.outage.PassedAt() > n.health.Since, n.live.LastData.Load()
+	responds := n.outage.RejectsChecks() || n.outage.PassedAt() > n.health.Since
+	lastData := n.live.LastData.Load()
 	failedAt := cmp.Or(n.outage.MissesChecksSince(), max(n.health.Since, n.outage.SilentSince()))
 	return responds || (lastData > failedAt && now.Sub(lastData) < servingFor)
 }
@@ -123,7 +124,8 @@ func statusOfRooms(r outage.Rooms) string {
 }
 
 func (w *World) logRooms(p *pool, n *node) {
-	attrs, grace := n.logAttrs(p), p.conf.Settings.Moves.Grace
+	attrs := n.logAttrs(p)
+	grace := p.conf.Settings.Moves.Grace
 	switch {
 	case n.rooms == outage.RoomsServed:
 		w.log(slog.LevelWarn, "node fails its health checks but serves its connections; it keeps its groups and gets no new ones", attrs...)

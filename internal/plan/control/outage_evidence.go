@@ -86,8 +86,8 @@ func (p *pool) surveyNodes(now mono.Time) {
 	anyOwner := false
 	p.needsWitness = false
 	for _, n := range p.nodes {
-		anyOwner = anyOwner || p.table.Roster[n.ref].IsOpen() && !n.hasFailedForGood()
-		p.needsWitness = p.needsWitness || n.listed && n.via == nil && n.outage.NeedsWitness()
+		anyOwner = anyOwner || (p.table.Roster[n.ref].IsOpen() && !n.hasFailedForGood())
+		p.needsWitness = p.needsWitness || (n.listed && n.via == nil && n.outage.NeedsWitness())
 	}
 	p.stranded = !anyOwner
 }

@@ -23,7 +23,7 @@ func playOutage(s *stage, nodes string, fault core.ProbeResult, lasts time.Durat
 				s.run(tickEvery)
 				a, b := s.node("a"), s.node("b")
 				if s.pool().HasOwners() {
-					moved = moved || !a.MayOwn && b.MayOwn
+					moved = moved || (!a.MayOwn && b.MayOwn)
 				} else {
 					moved = moved || !a.KeepsSessions
 				}
@@ -46,7 +46,9 @@ func playOutage(s *stage, nodes string, fault core.ProbeResult, lasts time.Durat
 }
 
 func withDefaultTimes(p *core.Pool) {
-	p.Health.Timeout, p.Health.Fall, p.Health.Rise = time.Second, 3, 2
+	p.Health.Timeout = time.Second
+	p.Health.Fall = 3
+	p.Health.Rise = 2
 	p.Settings.Moves.Grace = 30 * time.Second
 }
 
@@ -63,7 +65,8 @@ func TestFailingNodeKeepsWhatTheGuidePromises(t *testing.T) {
 		t.Fatalf("the guide's table has %d rows, want at least 11", len(rows))
 	}
 	for _, row := range rows {
-		fault, nodes := faults[row[1]], failing[row[2]]
+		fault := faults[row[1]]
+		nodes := failing[row[2]]
 		lasts, err := time.ParseDuration(row[3] + "s")
 		if err != nil || fault.Reason == "" || nodes == "" {
 			t.Fatalf("cannot play the row %s", row[0])

@@ -28,7 +28,9 @@ func (w *World) findOwnListeners(cfg *core.Config, listings []core.Listing) map[
 	if w.listenerFinder == nil || len(listings) == 0 {
 		return nil
 	}
-	listenerAt, pools, own := w.listenerFinder(cfg), poolsWithPorts(cfg), map[string]string{}
+	listenerAt := w.listenerFinder(cfg)
+	pools := poolsWithPorts(cfg)
+	own := map[string]string{}
 	for _, l := range listings {
 		if isConfigured(l) {
 			continue
@@ -67,7 +69,9 @@ func (c *clusterState) withoutListeners(cfg *core.Config, listings []core.Listin
 	if len(listeners) == 0 {
 		return listings, nil
 	}
-	kept, pools, notes := slices.Clone(listings), poolsWithPorts(cfg), map[core.PoolID][]string{}
+	kept := slices.Clone(listings)
+	pools := poolsWithPorts(cfg)
+	notes := map[core.PoolID][]string{}
 	for i, l := range listings {
 		if isConfigured(l) {
 			continue

@@ -68,7 +68,8 @@ func listeningOn81(t *testing.T) *stage {
 }
 
 func TestNodeIsLeftOutIfItsNamedPortIsAListener(t *testing.T) {
-	s, listing := listeningOn81(t), listingOf("dns", "ab")
+	s := listeningOn81(t)
+	listing := listingOf("dns", "ab")
 	listing.Nodes[1].Ports = map[string]uint16{"api": 82}
 	listing.Unready = []core.UnreadyNode{{Node: nodesOf("c")[0], Terminating: true, Serving: true}}
 	s.do(Listed{listing})

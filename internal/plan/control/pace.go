@@ -29,12 +29,15 @@ func (w *World) checkPace(now mono.Time, p *pool) {
 
 // pace returns this balancer's share of a pool's move rate, and whether moves are paused.
 func (w *World) pace(now mono.Time, p *pool) core.Pace {
-	rate, c := p.conf.Settings.Moves.Rate, &w.cluster
+	rate := p.conf.Settings.Moves.Rate
+	c := &w.cluster
 	if rate == 0 {
 		return core.Pace{}
 	}
-	self, paused := c.peers[c.self.ID], now < c.settledAt
-	busy, standby := 0, 0
+	self := c.peers[c.self.ID]
+	paused := now < c.settledAt
+	busy := 0
+	standby := 0
 	count := func(b *peer) {
 		if b.groups.has(p.conf.ID) {
 			busy++
@@ -47,7 +50,7 @@ func (w *World) pace(now mono.Time, p *pool) core.Pace {
 		if !peer.state.Draining {
 			count(peer)
 		}
-		paused = paused || peer.state.Epoch.Compare(p.table.Epoch) < 0 && now.Sub(p.tableAt) < tableWait
+		paused = paused || (peer.state.Epoch.Compare(p.table.Epoch) < 0 && now.Sub(p.tableAt) < tableWait)
 	}
 	switch {
 	case busy == 0 || standby == 0:

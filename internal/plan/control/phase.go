@@ -24,9 +24,9 @@ func (p *pool) phase(now mono.Time, n *node, u *core.UnreadyNode) core.Phase {
 		return core.PhaseGone
 	case state == core.AdminDraining:
 		return core.PhaseDraining
-	case p.awaitsCheck(n) || n.unproven && n.health.State == core.Unhealthy && n.via == nil:
+	case p.awaitsCheck(n) || (n.unproven && n.health.State == core.Unhealthy && n.via == nil):
 		return core.PhaseStarting
-	case n.dead || n.health.State == core.Unhealthy && n.via == nil:
+	case n.dead || (n.health.State == core.Unhealthy && n.via == nil):
 		return core.PhaseFailed
 	case !placed.IsOpen() || p.rollout.IsWaiting(n.conf.ID):
 		return core.PhaseWaiting
@@ -41,7 +41,7 @@ func (p *pool) phase(now mono.Time, n *node, u *core.UnreadyNode) core.Phase {
 // isFoundAtStartup reports whether a node that is listed for the first time may have been serving
 // before this process began. Withholding its keys would move them to the nodes that are checked first.
 func (w *World) isFoundAtStartup(now mono.Time, p *pool, n *node) bool {
-	return n.conf.Addr == "" && now.Sub(p.createdAt) < settledAfter && (n.inFirstTable || len(w.cluster.balancers) > 1 && !p.used)
+	return n.conf.Addr == "" && now.Sub(p.createdAt) < settledAfter && (n.inFirstTable || (len(w.cluster.balancers) > 1 && !p.used))
 }
 
 // start makes a node that was added, undrained or given another address pass a new health check. In

@@ -86,7 +86,9 @@ func (w *World) assignPools(now mono.Time, confs []core.Pool) {
 	for _, p := range old {
 		unused[p.conf.ID] = p
 	}
-	w.pools, w.poolsByID, w.removedPools = make([]*pool, len(confs)), make(map[core.PoolID]*pool, len(confs)), nil
+	w.pools = make([]*pool, len(confs))
+	w.poolsByID = make(map[core.PoolID]*pool, len(confs))
+	w.removedPools = nil
 	for i := range confs {
 		p := unused[confs[i].ID]
 		if p == nil {
@@ -95,7 +97,8 @@ func (w *World) assignPools(now mono.Time, confs []core.Pool) {
 		delete(unused, confs[i].ID)
 		p.configure(&confs[i])
 		choices.Configure(p.live, p.conf.Settings.Remember, w.cluster.self.ID != "", now)
-		w.pools[i], w.poolsByID[p.conf.ID] = p, p
+		w.pools[i] = p
+		w.poolsByID[p.conf.ID] = p
 	}
 	for _, p := range old {
 		if unused[p.conf.ID] != nil {
@@ -108,7 +111,8 @@ func (w *World) assignPools(now mono.Time, confs []core.Pool) {
 // updatePools applies the current tables to all pools. plans has provisional tables for pools that
 // have none until there is a leader.
 func (w *World) updatePools(now mono.Time, plans map[core.PoolID]*plan, notes map[core.PoolID][]string) {
-	raw, newTables := rawPools(w.cfg), 0
+	raw := rawPools(w.cfg)
+	newTables := 0
 	for _, p := range w.pools {
 		id := p.conf.ID
 		p.updateMover(now, raw[id])
@@ -123,7 +127,8 @@ func (w *World) updatePools(now mono.Time, plans map[core.PoolID]*plan, notes ma
 			w.beginTransfer(now, p)
 			level := slog.LevelDebug
 			if p.setTable(now, t) {
-				if newTables++; newTables <= maxTableLogs {
+				newTables++
+				if newTables <= maxTableLogs {
 					level = slog.LevelInfo
 				}
 			}
@@ -168,14 +173,17 @@ func (p *pool) updateMover(now mono.Time, raw bool) {
 // setTable adopts a new table. It returns false if the table is only one of many small steps that
 // move groups.
 func (p *pool) setTable(now mono.Time, t *core.Table) (notable bool) {
-	was, pins := p.table, p.pins
-	p.table, p.tableAt = t, now
+	was := p.table
+	pins := p.pins
+	p.table = t
+	p.tableAt = now
 	p.homeSlots, p.pins = countSlots(t)
 	return p.mover == nil || was == nil || pins != p.pins || !slices.Equal(was.Roster, t.Roster)
 }
 
 func (w *World) logTable(level slog.Level, p *pool) {
-	t, message := p.table, "new table"
+	t := p.table
+	message := "new table"
 	if w.restored[t.Digest] {
 		message = "table restored: every key stays where it was"
 		delete(w.restored, t.Digest)
@@ -214,7 +222,8 @@ func (p *pool) configure(conf *core.Pool) {
 
 // updateNodes syncs a pool's nodes with the roster of its table.
 func (w *World) updateNodes(now mono.Time, p *pool) {
-	conf, t := &p.conf, p.table
+	conf := &p.conf
+	t := p.table
 	listed := make(map[core.NodeID]*core.Node, len(conf.Intent.Nodes))
 	awaited := map[core.NodeID]bool{}
 	for i := range conf.Intent.Nodes {
@@ -242,7 +251,7 @@ func (w *World) updateNodes(now mono.Time, p *pool) {
 		joins := !n.listed && listed[id] != nil
 		restarts := w.updateNode(now, p, n, listed[id])
 		n.setAwaited(now, awaited[id])
-		p.warmUp(now, n, joins || restarts && conf.SlowStartWritten, inUse)
+		p.warmUp(now, n, joins || (restarts && conf.SlowStartWritten), inUse)
 		p.nodes[i] = n
 	}
 	p.dropUnusedNodes() // their NodeRefs are no longer valid
@@ -268,12 +277,13 @@ func (w *World) updateNode(now mono.Time, p *pool, n *node, c *core.Node) (start
 	}
 	isNew := !n.listed || n.conf.Addr != c.Addr
 	state := core.AdminStateOf(c.Holds)
-	starts = state < core.AdminDraining && (isNew && !w.isFoundAtStartup(now, p, n) || was >= core.AdminDraining)
+	starts = state < core.AdminDraining && ((isNew && !w.isFoundAtStartup(now, p, n)) || was >= core.AdminDraining)
 	if isNew {
 		n.reset(now)
 		w.restoreHealth(now, p, n, c.Addr)
 	}
-	n.listed, n.conf = true, *c
+	n.listed = true
+	n.conf = *c
 	n.live.Local.Store(c.Local)
 	n.sources = sourceKinds(c.Sources)
 	heldSince := w.offset.UTC(now)
@@ -325,7 +335,8 @@ func sourceKinds(sources []core.Source) []string {
 // decidingHold returns the hold that determines the admin state, with the earliest deadline of any
 // such hold, or nil. A hold from the configuration has no time of its own, and gets since.
 func (w *World) decidingHold(now mono.Time, holds []core.Hold, since time.Time) (held *core.Held) {
-	state, earliest := core.AdminStateOf(holds), never
+	state := core.AdminStateOf(holds)
+	earliest := never
 	for _, h := range holds {
 		if core.AdminStateOf([]core.Hold{h}) != state {
 			continue
@@ -359,7 +370,13 @@ func countSlots(t *core.Table) (share []int, pins int) {
 // retire clears a pool that was removed from the configuration. It keeps only the nodes that still
 // have requests or connections.
 func (p *pool) retire() {
-	p.table, p.homeSlots, p.nodes, p.notes, p.view, p.inPanic, p.facts = nil, nil, nil, nil, core.PoolView{}, false, nil
+	p.table = nil
+	p.homeSlots = nil
+	p.nodes = nil
+	p.notes = nil
+	p.view = core.PoolView{}
+	p.inPanic = false
+	p.facts = nil
 	p.mover = nil
 	p.rollout = rollout.State{}
 	choices.Configure(p.live, 0, false, 0)
@@ -411,7 +428,7 @@ func (p *pool) isGone(n *node) bool { return !n.listed && (p.hasExactLists() || 
 // takes none.
 func (p *pool) weight(now mono.Time, n *node) uint32 {
 	r := &p.table.Roster[n.ref]
-	needsPass := p.isBarred(n) || n.withheld && p.awaitsCheck(n)
+	needsPass := p.isBarred(n) || (n.withheld && p.awaitsCheck(n))
 	if !r.IsOpen() || n.conf.Addr == "" || needsPass || p.isGone(n) {
 		return 0
 	}
@@ -448,7 +465,8 @@ func (p *pool) checkView(now mono.Time, n *node) {
 func (p *pool) buildView(now mono.Time) {
 	v := core.PoolView{ID: p.conf.ID, Table: p.table, Nodes: make([]core.NodeView, len(p.nodes)), Live: p.live, Settings: p.conf.Settings}
 	dead := make([]uint64, (len(p.nodes)+63)/64)
-	open, unchecked := 0, false
+	open := 0
+	unchecked := false
 	p.cutOff = false
 	p.surveyNodes(now)
 	p.admitIfAlone(now)
@@ -467,7 +485,7 @@ func (p *pool) buildView(now mono.Time) {
 		x.EffectiveWeight = p.weight(now, n)
 		x.Barred = p.isBarred(n)
 		x.Cut = p.isCut(n)
-		unchecked = unchecked || n.listed && x.Barred && x.Health == core.Checking
+		unchecked = unchecked || (n.listed && x.Barred && x.Health == core.Checking)
 		x.InGrace = p.inGrace(now, n)
 		x.StaysDown = p.staysDown(now, n)
 		x.Dismissed = p.dismissedKeys(now, n)
@@ -494,7 +512,11 @@ func (p *pool) buildView(now mono.Time) {
 		v.Nodes = p.view.Nodes
 	}
 	p.inPanic = open > 0 && v.ActiveNodes == 0 && !unchecked
-	p.view, p.viewedAt, p.stale, p.urgent, p.facts = v, now, false, false, nil
+	p.view = v
+	p.viewedAt = now
+	p.stale = false
+	p.urgent = false
+	p.facts = nil
 }
 
 // nextLiveness returns last if dead is unchanged, and otherwise the next revision.

@@ -54,7 +54,8 @@ func TestReportFromBeforeANodeWasListedIsAnswered(t *testing.T) {
 
 func TestStatusShowsTheStartAndTheEarliestDeadlineOfADrain(t *testing.T) {
 	s := standalone(t, cacheConfig("ab"))
-	began, stamp := s.offset.UTC(s.now), core.Stamp{Wall: uint64(s.now)}
+	began := s.offset.UTC(s.now)
+	stamp := core.Stamp{Wall: uint64(s.now)}
 	cfg := cacheConfig("ab", func(p *core.Pool) {
 		p.Intent.Nodes[0].Holds = []core.Hold{
 			{Kind: core.Draining, Cause: core.CauseConfiguration},

@@ -42,7 +42,8 @@ func (a *activity) add(p *pool) {
 		p.mover.rests = false
 	}
 	if !p.busy {
-		p.busy, a.busy = true, append(a.busy, p)
+		p.busy = true
+		a.busy = append(a.busy, p)
 	}
 }
 

@@ -177,7 +177,10 @@ func TestBalancerIsIdleAgainAfterItsLastRequest(t *testing.T) {
 
 func TestSleepingGroupsOfEachIdlePoolExpireOnTime(t *testing.T) {
 	cfg := roomsConfig("a", func(p *core.Pool) { p.Settings.Moves.Remember = 2 * time.Minute })
-	cfg.Pools = append(cfg.Pools, roomsConfig("z", func(p *core.Pool) { p.ID, p.Settings.Moves.Remember = "other", time.Minute }).Pools...)
+	cfg.Pools = append(cfg.Pools, roomsConfig("z", func(p *core.Pool) {
+		p.ID = "other"
+		p.Settings.Moves.Remember = time.Minute
+	}).Pools...)
 	s := standalone(t, cfg)
 	for _, p := range s.snapshot.Load().Pools {
 		p.Live.NoteUse(1 << 60)

@@ -17,7 +17,8 @@ import (
 // applyConfig applies a configuration and its accompanying listings atomically. Edits and other
 // listings are kept.
 func (w *World) applyConfig(now mono.Time, cfg *core.Config, listed []core.Listing) {
-	listings, isNew := w.listings, w.cfg == nil || cfg.Digest != w.cfg.Digest || len(cfg.Announced) == 0
+	listings := w.listings
+	isNew := w.cfg == nil || cfg.Digest != w.cfg.Digest || len(cfg.Announced) == 0
 	if len(listed) > 0 {
 		listings, _ = replaceListings(listings, listed...)
 	}
@@ -95,7 +96,7 @@ func (w *World) applyListing(now mono.Time, l core.Listing) {
 	if l.Scope == "" {
 		was.Source = l.Source // a new revision matters only for the order within a scope
 	}
-	if was.IsEmpty() && l.IsEmpty() || reflect.DeepEqual(was, l) {
+	if (was.IsEmpty() && l.IsEmpty()) || reflect.DeepEqual(was, l) {
 		return
 	}
 	if w.cfg == nil {
@@ -122,7 +123,8 @@ func replaceListings(all []core.Listing, updates ...core.Listing) (next []core.L
 		kind string
 		from core.MemberID
 	}
-	all, last := slices.Concat(all, updates), map[place]int{}
+	all = slices.Concat(all, updates)
+	last := map[place]int{}
 	for i, l := range all {
 		last[place{l.Pool, l.Source.Kind, l.Source.From}] = i
 	}
@@ -177,16 +179,19 @@ func (w *World) rebuild(now mono.Time, cfg *core.Config, e *core.Edits, listings
 		w.listeners = listenerViews(w.listeners, cfg)
 		w.do(Listeners{w.listeners})
 	}
-	newLists := cfg != w.cfg || len(listings) != len(w.listings) || len(listings) > 0 && &listings[0] != &w.listings[0]
+	newLists := cfg != w.cfg || len(listings) != len(w.listings) || (len(listings) > 0 && &listings[0] != &w.listings[0])
 	asked := newLists || e != w.edits // the caller expects a snapshot, even an identical one
 	w.listsPending = w.listsPending || newLists
 	w.setOwnListeners(own)
 	w.updateAgentNodes()
-	w.cfg, w.edits, w.listings = cfg, e, listings
+	w.cfg = cfg
+	w.edits = e
+	w.listings = listings
 	w.awaited = awaited
 	w.trackDrains(now, merged)
 	w.trackAbsences(now, merged)
-	w.overridden, w.unknownPools = intent.FindOverridden(all, e, sources), w.cluster.unknownPools(all)
+	w.overridden = intent.FindOverridden(all, e, sources)
+	w.unknownPools = w.cluster.unknownPools(all)
 	w.installOrPropose(now, plans)
 	w.assignPools(now, merged[:len(cfg.Pools)])
 	w.updatePools(now, plans, notes)

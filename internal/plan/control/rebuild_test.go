@@ -130,7 +130,8 @@ func TestChangeToAnyTableInputIsDetected(t *testing.T) {
 // restored returns the Origin of a process that has one stored table.
 func restored(t *core.Table) Origin {
 	o := newOrigin(2)
-	o.Manifest, o.Tables = &core.Manifest{Epoch: t.Epoch, Tables: map[core.PoolID]core.Digest{t.Pool: t.Digest}}, []*core.Table{t}
+	o.Manifest = &core.Manifest{Epoch: t.Epoch, Tables: map[core.PoolID]core.Digest{t.Pool: t.Digest}}
+	o.Tables = []*core.Table{t}
 	return o
 }
 
@@ -232,7 +233,8 @@ func TestAnnouncedServicesAndUnchangedNodesAreNotLoggedAsChanges(t *testing.T) {
 	s := standalone(t, cacheConfig(""))
 	for _, digest := range []byte{1, 1, 2} {
 		cfg := cacheConfig("")
-		cfg.Digest, cfg.Announced = core.Digest{digest}, []core.AnnounceRule{{}}
+		cfg.Digest = core.Digest{digest}
+		cfg.Announced = []core.AnnounceRule{{}}
 		s.do(Configured{cfg})
 	}
 	s.wantLogged("configuration applied", 2)

@@ -25,7 +25,8 @@ func (TookOver) event() {}
 // takeOver starts the timeouts that could not run while the old process had the gossip port.
 func (w *World) takeOver(now mono.Time) {
 	c := &w.cluster
-	c.replacing, c.rejoinBy = false, now.Add(rejoinTimeout)
+	c.replacing = false
+	c.rejoinBy = now.Add(rejoinTimeout)
 	if w.censusBy == never {
 		w.censusBy = now.Add(censusWait)
 	}
@@ -41,7 +42,7 @@ func (w *World) takeOver(now mono.Time) {
 // isRejoining reports whether this process has just replaced another, and expects to reach its peers
 // soon. They may reach a node that this balancer does not.
 func (c *clusterState) isRejoining(now mono.Time) bool {
-	if !c.replacing && now >= c.rejoinBy || len(c.balancers) > 1 || !c.missesVoter() {
+	if (!c.replacing && now >= c.rejoinBy) || len(c.balancers) > 1 || !c.missesVoter() {
 		return false
 	}
 	if !c.replacing {
@@ -53,7 +54,8 @@ func (c *clusterState) isRejoining(now mono.Time) bool {
 // updateMinority sets Minority and AwaitsMajority in a pool's new view, and logs changes to whether
 // keys are refused.
 func (w *World) updateMinority(now mono.Time, p *pool, before *core.PoolView) {
-	c, v := &w.cluster, &p.view
+	c := &w.cluster
+	v := &p.view
 	v.Minority = w.inMinority(now, p)
 	if v.Minority && !before.Minority {
 		p.majorityWaitEnd = now.Add(core.MajorityWait)

@@ -66,7 +66,7 @@ func TestUnreachableNodeIsRelayedThroughAPeer(t *testing.T) {
 			continue
 		}
 		first := *n.Via
-		if first.Pool != "fn" || first.Node != "n1" || first.Member != "b" && first.Member != "c" {
+		if first.Pool != "fn" || first.Node != "n1" || (first.Member != "b" && first.Member != "c") {
 			t.Errorf("%s: the relay is %+v, want fn/n1 through b or c", x.name, first)
 		}
 		// A draining balancer does not relay.

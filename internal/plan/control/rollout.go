@@ -35,7 +35,7 @@ func (p *pool) isReady(n *node) bool {
 // its share at once.
 func (w *World) isInUse(now mono.Time, p *pool) bool {
 	p.used = p.used || slices.ContainsFunc(p.nodes, (*node).hasServed)
-	return p.used || len(w.cluster.balancers) > 1 && now.Sub(p.createdAt) >= settledAfter
+	return p.used || (len(w.cluster.balancers) > 1 && now.Sub(p.createdAt) >= settledAfter)
 }
 
 func (n *node) hasServed() bool { return n.live.Requests.Load() > 0 || n.live.PeerInFlight.Load() > 0 }

@@ -83,7 +83,10 @@ func TestNewNodeWaitsOnlyInAPoolThatMayHoldState(t *testing.T) {
 }
 
 func TestNewNodeTakesItsKeysOnlyOnceItIsReadyAndThenSlowly(t *testing.T) {
-	conversations := func(p *core.Pool) { p.Settings.Keeps, p.Settings.Remember = core.KeepsConversations, time.Hour }
+	conversations := func(p *core.Pool) {
+		p.Settings.Keeps = core.KeepsConversations
+		p.Settings.Remember = time.Hour
+	}
 	s := standalone(t, cacheConfig("a", withSlowStart, conversations))
 	s.respond("a", core.Succeeded)
 	s.do(Configured{cacheConfig("ab", withSlowStart, conversations)})

@@ -175,7 +175,9 @@ func (w *World) stop(now mono.Time, seat Seat) {
 	if seat.Delegate != c.seat.Delegate {
 		w.log(slog.LevelInfo, "lending this balancer's vote, because the others would have no majority", slog.String("member", string(seat.Delegate)))
 	}
-	c.seat, c.savedSeat, c.stopping = seat, seat, true
+	c.seat = seat
+	c.savedSeat = seat
+	c.stopping = true
 	w.rebuildWithSameInputs(now)
 }
 
@@ -187,11 +189,11 @@ func (w *World) resetSeat(now mono.Time) {
 		return
 	}
 	obsolete := !c.isVoter(c.seat.Member) || c.isReachable(c.formerName()) ||
-		c.seat.Delegate != "" && !slices.Contains(votersAndRetired(c.manifest), c.seat.Delegate)
+		(c.seat.Delegate != "" && !slices.Contains(votersAndRetired(c.manifest), c.seat.Delegate))
 	if c.formerName() == "" && c.isPresent(c.seat.Delegate) {
 		// The delegate has not used the vote, and now reaches us.
 		delegate := c.peers[c.seat.Delegate].state
-		obsolete = obsolete || delegate.Epoch == c.epoch() && delegate.UnreachableVoters == c.unreachableVoters()
+		obsolete = obsolete || (delegate.Epoch == c.epoch() && delegate.UnreachableVoters == c.unreachableVoters())
 	}
 	if obsolete {
 		c.seat = own

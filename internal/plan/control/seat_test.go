@@ -71,7 +71,9 @@ func TestShutdownWaitsWhileTheListOfVotersMayChange(t *testing.T) {
 }
 
 func TestRestartedBalancerKeepsItsSavedSeatUntilThatIsObsolete(t *testing.T) {
-	own, lent, renamed := Seat{Member: "me"}, Seat{Member: "me", Delegate: "p"}, Seat{Member: "k", Stopped: true}
+	own := Seat{Member: "me"}
+	lent := Seat{Member: "me", Delegate: "p"}
+	renamed := Seat{Member: "k", Stopped: true}
 	renamedAndLent := Seat{"k", true, "p"}
 	for name, c := range map[string]struct {
 		voters, peers string

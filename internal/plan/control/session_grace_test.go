@@ -30,7 +30,8 @@ func TestUnhealthyNodeKeepsItsSessionsWhileItIsReachableAndInGrace(t *testing.T)
 }
 
 func withSessions(p *core.Pool) {
-	p.Settings.Keeps, p.Settings.Remember = core.KeepsSessions, time.Hour
+	p.Settings.Keeps = core.KeepsSessions
+	p.Settings.Remember = time.Hour
 }
 
 func TestSessionsGetTheWholeGraceTimeInEachOutage(t *testing.T) {

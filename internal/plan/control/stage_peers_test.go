@@ -52,7 +52,8 @@ func withStore(o Origin) Origin {
 // withTable adds the table of the first pool of cfg to the manifest of o.
 func withTable(t *testing.T, o Origin, cfg *core.Config) Origin {
 	e := manifestWith(t, *o.Manifest, nil, cfg)
-	o.Manifest, o.Tables = e.Manifest, e.Tables
+	o.Manifest = e.Manifest
+	o.Tables = e.Tables
 	return o
 }
 
@@ -168,15 +169,18 @@ func (s *stage) stateWith(traits string) State {
 		case "behind":
 			state.Behind = true
 		case "other-edits":
-			state.Rev, state.Edits = own.Rev+1, core.Digest{9}
+			state.Rev = own.Rev + 1
+			state.Edits = core.Digest{9}
 		case "no-edits":
-			state.Rev, state.Edits = 0, core.Digest{}
+			state.Rev = 0
+			state.Edits = core.Digest{}
 		case "other-store":
 			state.Store = core.StoreID{9}
 		case "misses-others":
 			state.UnreachableVoters++
 		case "old-release":
-			state.Retires, state.FineRanges = false, false
+			state.Retires = false
+			state.FineRanges = false
 		case "interim":
 			state.Interim = true
 		case "lease":

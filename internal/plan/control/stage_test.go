@@ -58,7 +58,10 @@ func newStage(t *testing.T, o Origin) *stage {
 		SetMissing:   func(kind catchup.Kind, wants []catchup.Want) { s.wants[kind] = wants },
 		Propose:      func(m *core.Manifest, tables []*core.Table) { s.proposals = append(s.proposals, Propose{m, tables}) },
 		Announced:    func(by []core.Announcer) { s.announced = append(s.announced, by) },
-		Targets:      func(targets []core.Target) { s.targets, s.rebuilds = targets, s.rebuilds+1 },
+		Targets: func(targets []core.Target) {
+			s.targets = targets
+			s.rebuilds = s.rebuilds + 1
+		},
 		ProbeNow: func(_ core.PoolID, id core.NodeID, awaited bool) {
 			s.probedNow = append(s.probedNow, id)
 			if awaited {
@@ -93,7 +96,10 @@ func roomsConfig(nodes string, changes ...poolChange) *core.Config {
 
 // cacheConfig is like roomsConfig, without owners and moves.
 func cacheConfig(nodes string, changes ...poolChange) *core.Config {
-	shared := func(p *core.Pool) { p.Intent.Policy.Owner, p.Settings.Moves = core.Shared, core.MoveSettings{} }
+	shared := func(p *core.Pool) {
+		p.Intent.Policy.Owner = core.Shared
+		p.Settings.Moves = core.MoveSettings{}
+	}
 	return roomsConfig(nodes, append([]poolChange{shared}, changes...)...)
 }
 

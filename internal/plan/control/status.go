@@ -33,7 +33,8 @@ func (w *World) updateFacts() {
 	changed := w.facts == nil
 	for _, p := range w.pools {
 		if p.facts == nil {
-			p.facts, changed = p.newFacts(w.overridden[p.conf.ID], w.offset), true
+			p.facts = p.newFacts(w.overridden[p.conf.ID], w.offset)
+			changed = true
 		}
 	}
 	if !changed || w.cfg == nil {
@@ -43,7 +44,8 @@ func (w *World) updateFacts() {
 	if w.edits != nil {
 		f.status.Revision = w.edits.Rev
 	}
-	f.status.Members, f.yields = w.cluster.status(w.cfg.ClusterDigest.String(), f.status.Revision, w.offset), w.cluster.yields(w.cluster.self.ID)
+	f.status.Members = w.cluster.status(w.cfg.ClusterDigest.String(), f.status.Revision, w.offset)
+	f.yields = w.cluster.yields(w.cluster.self.ID)
 	f.reachesAll = !w.cluster.awaitsVoter()
 	f.outOfSync = w.outOfSync()
 	for i := range f.status.Members.Members {
@@ -76,10 +78,12 @@ func (p *pool) newFacts(overridden intent.Overridden, offset mono.Offset) *poolF
 	f.status.CheckFailure = p.commonCheckFailure()
 	if p.mover != nil {
 		moves := *p.mover.status
-		moves.Paused, f.status.Moves = p.view.Pace.Paused, &moves
+		moves.Paused = p.view.Pace.Paused
+		f.status.Moves = &moves
 	}
 	f.status.Nodes = make([]core.NodeStatus, len(p.nodes))
-	f.nodes, f.removed = make([]*core.Live, len(p.nodes)), make([]bool, len(p.nodes))
+	f.nodes = make([]*core.Live, len(p.nodes))
+	f.removed = make([]bool, len(p.nodes))
 	for i, n := range p.nodes {
 		v := &p.view.Nodes[i]
 		s := core.NodeStatus{ID: n.conf.ID, Address: n.conf.Addr, Label: n.conf.Label, Zone: n.conf.Zone, Sources: n.sources, Duty: v.AdminState.String(), Held: n.hold,
@@ -89,16 +93,20 @@ func (p *pool) newFacts(overridden intent.Overridden, offset mono.Offset) *poolF
 			ListedWeight: float64(overridden.Weights[n.conf.ID]) / core.WeightOne}
 		s.Phase = v.Phase.String()
 		if v.Ports != nil {
-			s.Ports, s.Public = v.Ports.Addrs, v.Ports.Public
+			s.Ports = v.Ports.Addrs
+			s.Public = v.Ports.Public
 		}
 		if v.Via != nil {
 			s.Via = v.Via.Member
 		}
 		if !n.listed {
-			s.Sources, s.Held = []string{}, nil
+			s.Sources = []string{}
+			s.Held = nil
 			s.Reason = "removed, but still has open requests or connections"
 		}
-		f.status.Nodes[i], f.nodes[i], f.removed[i] = s, n.live, !n.listed
+		f.status.Nodes[i] = s
+		f.nodes[i] = n.live
+		f.removed[i] = !n.listed
 	}
 	for i := range p.conf.Unready {
 		f.status.NotReady = append(f.status.NotReady, p.unreadyStatus(&p.conf.Unready[i]))
@@ -168,10 +176,13 @@ func (c *clusterState) status(config string, rev uint64, offset mono.Offset) cor
 			Since: offset.UTC(p.since), Voter: c.isVoter(id)}
 		m.BreaksTie = m.Voter && !shared && len(c.manifest.Voters)%2 == 0 && c.manifest.Voters[0] == id
 		if id == c.self.ID {
-			m.Epoch, m.Config = c.epoch().String(), config
+			m.Epoch = c.epoch().String()
+			m.Config = config
 			m.Edits = c.editsVersion(&State{Store: c.store, Rev: rev, Edits: c.editsDigest})
 		} else if p.reachable && p.state != (State{}) { // agents report no state
-			m.Epoch, m.Config, m.OtherStore = p.state.Epoch.String(), p.state.Config, p.state.Store != c.store
+			m.Epoch = p.state.Epoch.String()
+			m.Config = p.state.Config
+			m.OtherStore = p.state.Store != c.store
 			m.Edits = c.editsVersion(&p.state)
 		}
 		s.Members = append(s.Members, m)
@@ -198,21 +209,29 @@ func (f *Facts) Status(now mono.Time) core.Status {
 
 func (f *poolFacts) withCounters(now mono.Time) core.PoolStatus {
 	s := f.status
-	s.InFlight, s.Waiting = f.live.InFlight.Load(), f.live.Waiting.Load()
-	s.Spills, s.Retries, s.Panics = f.live.Spills.Load(), f.live.Retries.Load(), f.live.Panics.Load()
+	s.InFlight = f.live.InFlight.Load()
+	s.Waiting = f.live.Waiting.Load()
+	s.Spills = f.live.Spills.Load()
+	s.Retries = f.live.Retries.Load()
+	s.Panics = f.live.Panics.Load()
 	if s.Moves != nil {
 		moves := *s.Moves
-		moves.Moved, s.Moves = f.live.Moved.Load(), &moves
+		moves.Moved = f.live.Moved.Load()
+		s.Moves = &moves
 	}
 	s.Nodes = make([]core.NodeStatus, 0, len(f.nodes))
 	for i, l := range f.nodes {
 		n := f.status.Nodes[i]
-		n.InFlight, n.Connections = l.InFlight.Load(), l.Conns.Load()
+		n.InFlight = l.InFlight.Load()
+		n.Connections = l.Conns.Load()
 		if f.removed[i] && n.InFlight == 0 && n.Connections == 0 {
 			continue
 		}
 		n.Pressure = l.Pressure(now)
-		n.Requests, n.ConnectFail, n.Broken, n.Errors = l.Requests.Load(), l.ConnectFail.Load(), l.Broken.Load(), l.Errors.Load()
+		n.Requests = l.Requests.Load()
+		n.ConnectFail = l.ConnectFail.Load()
+		n.Broken = l.Broken.Load()
+		n.Errors = l.Errors.Load()
 		s.Nodes = append(s.Nodes, n)
 	}
 	return s

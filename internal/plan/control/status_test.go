@@ -27,7 +27,8 @@ func TestStatusShowsTheVersionsOfReachableBalancers(t *testing.T) {
 	o := withStore(savedBy("p", "me p q"))
 	o.Manifest.Unreachable = memberIDs("q r retired")
 	s := joined(t, o, noPools(), "agent silent, p other-edits, p@2 gone, q gone, r other-store")
-	epoch, config := o.Manifest.Epoch.String(), noPools().ClusterDigest.String()
+	epoch := o.Manifest.Epoch.String()
+	config := noPools().ClusterDigest.String()
 	want := map[core.MemberID][3]string{"me": {epoch, config, "0"}, "p": {epoch, config, "1"}, "r": {epoch, config}}
 	s.want("members", s.members(), "[agent me p q r]")
 	for _, m := range s.Status().Members.Members {
@@ -37,7 +38,10 @@ func TestStatusShowsTheVersionsOfReachableBalancers(t *testing.T) {
 }
 
 func TestStatusShowsPortsPhasesAndLiveCounters(t *testing.T) {
-	cfg := roomsConfig("a", withPorts("api"), func(p *core.Pool) { p.Settings.Keeps, p.GuessedCache = core.KeepsRooms, true })
+	cfg := roomsConfig("a", withPorts("api"), func(p *core.Pool) {
+		p.Settings.Keeps = core.KeepsRooms
+		p.GuessedCache = true
+	})
 	cfg.Listeners = []core.Listener{{Name: "web", TLS: &core.TLS{}}}
 	s := standalone(t, cfg)
 	s.do(Listed{core.Listing{Pool: "fn", Exact: true, Unready: []core.UnreadyNode{{Node: nodesOf("b")[0]}}}})

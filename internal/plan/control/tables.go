@@ -40,7 +40,8 @@ func (w *World) planTables(now mono.Time, cluster string, pools []core.Pool, own
 		}
 		base := w.tableBase(now, id, hash)
 		if groups, prev := w.groupsOf(now, &pools[i], current); groups != nil {
-			base.groups, base.prev = groups, prev
+			base.groups = groups
+			base.prev = prev
 		}
 		jobs = append(jobs, tableJob{conf: &pools[i], own: i < own, base: base})
 	}
@@ -51,7 +52,10 @@ func (w *World) planTables(now mono.Time, cluster string, pools []core.Pool, own
 	}
 	var errs []error
 	for i := range jobs {
-		id, base, made, err := jobs[i].conf.ID, &jobs[i].base, jobs[i].made, jobs[i].err
+		id := jobs[i].conf.ID
+		base := &jobs[i].base
+		made := jobs[i].made
+		err := jobs[i].err
 		if err != nil && base.prev != nil && w.restored[base.prev.Digest] {
 			w.log(slog.LevelWarn, "cannot build on the restored table; placing keys from scratch", slog.String("pool", string(id)), slog.Any("error", err))
 			made.table, err = place.Build(nil, base.input(id, &made.intent))
@@ -181,7 +185,7 @@ func (b *tableBase) keepUnconfirmed(nodes []core.Node) []core.Node {
 		listed[nodes[i].ID] = true
 	}
 	for _, r := range b.current.Roster {
-		if r.Weight == 0 || !b.unconfirmed && !slices.Contains(b.ofAgents, r.ID) || listed[r.ID] {
+		if r.Weight == 0 || (!b.unconfirmed && !slices.Contains(b.ofAgents, r.ID)) || listed[r.ID] {
 			continue
 		}
 		nodes = append(nodes, fromRoster(&r))
@@ -231,7 +235,8 @@ func (w *World) inForce(c core.Change) bool {
 	if p == nil {
 		return true
 	}
-	current, want := w.cluster.tables[c.On()], &p.conf.Intent
+	current := w.cluster.tables[c.On()]
+	want := &p.conf.Intent
 	if current == nil {
 		return false
 	}

@@ -124,11 +124,13 @@ func (s *player) play(directives string) string {
 			}
 			words := f[3:]
 			if addr, ok := strings.CutPrefix(words[0], "@"); ok {
-				r.Addr, words = addr, words[1:]
+				r.Addr = addr
+				words = words[1:]
 			}
 			r.Reason = strings.Join(words, " ")
 			if r.Reason == "ok" {
-				r.OK, r.Reason = true, ""
+				r.OK = true
+				r.Reason = ""
 			}
 			r.Refused = strings.HasPrefix(r.Reason, "refused")
 			s.step(Probed{r})
@@ -265,7 +267,8 @@ func (s *player) node(pool, id string) *node {
 }
 
 func (s *player) count(pool, id string, fields []string) {
-	p, n := s.pool(pool), s.node(pool, id)
+	p := s.pool(pool)
+	n := s.node(pool, id)
 	if id == "-" {
 		n = &node{live: &core.Live{}}
 	}
@@ -373,7 +376,9 @@ func describeHeld(h *core.Held) string {
 
 // parseChange reads an edit directive.
 func parseChange(t *testing.T, f []string, now time.Duration) core.Change {
-	verb, pool, f := f[0], core.PoolID(f[1]), f[2:]
+	verb := f[0]
+	pool := core.PoolID(f[1])
+	f = f[2:]
 	hold := func(kind core.HoldKind) core.Change {
 		c := core.SetHold{Pool: pool, Node: core.NodeID(f[0]), Hold: core.Hold{Kind: kind, Since: core.Stamp{Wall: uint64(now)}}}
 		for _, word := range f[1:] {

@@ -19,7 +19,8 @@ func TestMovedKeysWaitUntilAllBalancersHaveTheTable(t *testing.T) {
 		"stuck peer":         {1, time.Hour, 2 * time.Second},
 	} {
 		c := newGraceFleet(t, "lb1", "lb2")
-		leader, other := core.MemberID("lb1"), core.MemberID("lb2")
+		leader := core.MemberID("lb1")
+		other := core.MemberID("lb2")
 		if !c.balancers[leader].w.cluster.leads(c.now) {
 			leader, other = other, leader
 		}

@@ -97,7 +97,7 @@ func (c *clusterState) noteCaughtUp() {
 
 // isPresent reports whether a balancer can vote on this side of a partition.
 func (c *clusterState) isPresent(id core.MemberID) bool {
-	return id == c.self.ID || c.isReachable(id) && c.peers[id].caughtUp
+	return id == c.self.ID || (c.isReachable(id) && c.peers[id].caughtUp)
 }
 
 // stays reports whether a balancer is present, and not shutting down.
@@ -113,7 +113,7 @@ func (c *clusterState) hasMajority() bool { return c.mostVoters(c.isPresent) }
 func (c *clusterState) majorityConfirmed() bool {
 	unreachableHash := c.unreachableVoters()
 	return c.mostVoters(func(id core.MemberID) bool {
-		return id == c.self.ID || c.isPresent(id) && c.peers[id].state.UnreachableVoters == unreachableHash
+		return id == c.self.ID || (c.isPresent(id) && c.peers[id].state.UnreachableVoters == unreachableHash)
 	})
 }
 
@@ -135,7 +135,7 @@ func isMajority(voters []core.MemberID, match func(core.MemberID) bool) bool {
 			n++
 		}
 	}
-	return 2*n > len(voters) || 2*n == len(voters) && (len(voters) == 0 || match(voters[0]))
+	return 2*n > len(voters) || (2*n == len(voters) && (len(voters) == 0 || match(voters[0])))
 }
 
 // unreachableVoters returns a hash of the unreachable voters, or 0 if there are none.
@@ -254,7 +254,7 @@ func (c *clusterState) mayRetire() bool { return c.hasStore() || c.mostVoters(c.
 // knowsItsVote reports whether a balancer stays, and has a list of voters that names it. Each change of the
 // list raises the term.
 func (c *clusterState) knowsItsVote(id core.MemberID) bool {
-	return id == c.self.ID || c.stays(id) && c.isVoter(id) && c.peers[id].state.Epoch.Term == c.epoch().Term
+	return id == c.self.ID || (c.stays(id) && c.isVoter(id) && c.peers[id].state.Epoch.Term == c.epoch().Term)
 }
 
 // isUndecided reports whether a voter is about to receive the current list, or has gone so recently that the
@@ -296,7 +296,7 @@ func (c *clusterState) retire(voters []core.MemberID) []core.MemberID {
 		if i < 0 && lacksMajority && !c.hasStore() { // the majority rested on lent votes
 			i = slices.IndexFunc(voters, func(id core.MemberID) bool { return !remains(id) })
 		}
-		if i < 0 || !lacksMajority && len(voters) <= minVoters {
+		if i < 0 || (!lacksMajority && len(voters) <= minVoters) {
 			return voters
 		}
 		voters = slices.Delete(voters, i, i+1)

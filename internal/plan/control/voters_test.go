@@ -12,7 +12,8 @@ import (
 // newStrictCluster returns balancers with a strict pool, which vote in the given order.
 func newStrictCluster(t *testing.T, ids ...core.MemberID) *testCluster {
 	c := newTestCluster(t)
-	c.now, c.expectErrors = mono.Time(time.Hour), true
+	c.now = mono.Time(time.Hour)
+	c.expectErrors = true
 	for _, id := range ids {
 		c.start(id, Origin{})
 	}
@@ -114,7 +115,8 @@ func TestPeerDoesNotVoteBeforeItsLaterManifestHasArrived(t *testing.T) {
 	b := c.shutDown("b")
 	c.separate("a")
 	c.start("a", a)
-	w, peer := c.balancers["a"].w, core.Member{ID: "b", Incarnation: core.Incarnation{9}, Roles: core.Balancer}
+	w := c.balancers["a"].w
+	peer := core.Member{ID: "b", Incarnation: core.Incarnation{9}, Roles: core.Balancer}
 	for _, e := range []Event{MembersChanged{[]core.Member{w.cluster.self, peer}}, PeerMessage{peer, State{Epoch: b.Manifest.Epoch}}} {
 		if w.Step(c.now, e); w.cluster.hasMajority() {
 			t.Errorf("after %T, two retired balancers have a majority of the old voters %v, want no majority", e, a.Manifest.Voters)
@@ -182,7 +184,9 @@ func TestAnyMajorityRestartsAClusterThatStoppedTogether(t *testing.T) {
 func TestClusterThatStoppedInTurnNeedsItsLastBalancer(t *testing.T) {
 	for _, remedy := range []string{"start", "forget"} {
 		c := newStrictCluster(t, "a", "b", "c")
-		a, b, last := c.shutDown("a"), c.shutDown("b"), c.shutDown("c")
+		a := c.shutDown("a")
+		b := c.shutDown("b")
+		last := c.shutDown("c")
 		c.start("a", a)
 		c.start("b", b)
 		c.wantRouting()
@@ -217,7 +221,8 @@ func TestLeaderOfAnOlderReleaseYieldsWhenAVoterMustBeRetired(t *testing.T) {
 	w := c.balancers["d"].w
 	for _, id := range []core.MemberID{"a", "b", "c"} {
 		s := c.balancers[id].w.cluster.lastState
-		s.Retires, s.Draining = false, id == "c"
+		s.Retires = false
+		s.Draining = id == "c"
 		w.Step(c.now, PeerMessage{c.balancers[id].Member, s})
 	}
 	if got := w.cluster.leader(); got != "a" {
@@ -257,7 +262,10 @@ func TestRenamedBalancerTakesOverTheVoteUnlessItMayBeACopy(t *testing.T) {
 		change func(*Origin)
 		takes  bool
 	}{
-		"shut down":               {func(o *Origin) { o.Seat.Stopped, o.HasSeeds = true, true }, true},
+		"shut down": {func(o *Origin) {
+			o.Seat.Stopped = true
+			o.HasSeeds = true
+		}, true},
 		"crashed":                 {func(*Origin) {}, true},
 		"state of an old release": {func(o *Origin) { o.Seat = Seat{} }, true},
 		"crashed after a rename":  {func(o *Origin) { o.Seat = Seat{Member: "former", Stopped: true} }, true},

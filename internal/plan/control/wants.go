@@ -24,7 +24,8 @@ type missingState struct {
 
 // reportWants emits a SetMissing action for each kind of state whose wants have changed.
 func (w *World) reportWants(now mono.Time) {
-	tables, addresses := w.cluster.tableWants(), w.addressWants()
+	tables := w.cluster.tableWants()
+	addresses := w.addressWants()
 	w.setMissing(catchup.Edits, w.editWants())
 	w.setMissing(catchup.Tables, tables)
 	w.setMissing(catchup.Addresses, addresses)
@@ -67,7 +68,7 @@ func (c *clusterState) hasState(p *peer) bool {
 // tableWants lists the newest manifest of the peers, unless this balancer has received it.
 func (c *clusterState) tableWants() []catchup.Want {
 	newer := c.newerPeers()
-	if len(newer) == 0 || c.held != nil && newer[0].state.Epoch.Compare(c.held.manifest.Epoch) <= 0 {
+	if len(newer) == 0 || (c.held != nil && newer[0].state.Epoch.Compare(c.held.manifest.Epoch) <= 0) {
 		return nil
 	}
 	want := catchup.Want{Version: newer[0].state.Epoch.String()}

@@ -31,7 +31,8 @@ func TestEditsAreFetchedOncePerVersionThatMayBeNewer(t *testing.T) {
 		s.from("q", State{Store: store, Rev: 7, Edits: core.Digest{7}})
 		s.want("versions once the peers differ", len(s.wants[catchup.Edits]), 2)
 
-		own, hasStore := lastSent[State](s), store == sharedStore
+		own := lastSent[State](s)
+		hasStore := store == sharedStore
 		s.want("a revision is published", own.Rev != 0, hasStore)
 		s.want("a digest is published", own.Edits != core.Digest{}, !hasStore)
 		s.reach("p q")

@@ -107,7 +107,8 @@ func NewWorld(o Origin) *World {
 
 // Step processes one event and returns the resulting actions. now must never decrease.
 func (w *World) Step(now mono.Time, e Event) []Action {
-	w.actions, w.logs = nil, nil
+	w.actions = nil
+	w.logs = nil
 	w.startedAt = cmp.Or(w.startedAt, now)
 	if w.cluster.savedPeers != nil {
 		w.cluster.restorePeers(now)
@@ -211,7 +212,7 @@ func (w *World) publishDue(now mono.Time) {
 		if p.conf.Intent.Policy.Owner != core.Shared || p.table.Policy.Owner != core.Shared {
 			w.checkPace(now, p)
 		}
-		if p.urgent && now.Sub(w.publishedAt) >= urgentGap || p.stale && now.Sub(p.viewedAt) >= routineGap {
+		if (p.urgent && now.Sub(w.publishedAt) >= urgentGap) || (p.stale && now.Sub(p.viewedAt) >= routineGap) {
 			w.updateView(now, p)
 			due = true
 		}
@@ -223,7 +224,8 @@ func (w *World) publishDue(now mono.Time) {
 
 // updateView rebuilds p's view, and logs when the pool loses or regains its last healthy node.
 func (w *World) updateView(now mono.Time, p *pool) {
-	was, before := p.inPanic, p.view
+	was := p.inPanic
+	before := p.view
 	p.buildView(now)
 	p.view.Pace = w.pace(now, p)
 	w.updateMinority(now, p, &before)
@@ -264,7 +266,7 @@ func (w *World) updateRecentlyUp(now mono.Time, p *pool) {
 // isWorking reports whether n takes traffic, and has been checked by this balancer, its registry or a peer.
 func (w *World) isWorking(p *pool, n *node) bool {
 	return p.view.Nodes[n.ref].EffectiveWeight > 0 &&
-		(n.health.State != core.Checking || !n.health.OnProbation && (p.conf.Exact || !w.shouldProbe(p, n)))
+		(n.health.State != core.Checking || (!n.health.OnProbation && (p.conf.Exact || !w.shouldProbe(p, n))))
 }
 
 // isPublished reports whether the last snapshot matches the current views.

@@ -41,7 +41,8 @@ type nodeAt struct {
 
 // step feeds one event to the world, and checks the invariants of a step.
 func (l *history) step(t *rapid.T, e Event) (refused error) {
-	published, fresh := 0, map[*core.Table]bool{}
+	published := 0
+	fresh := map[*core.Table]bool{}
 	for _, a := range l.w.Step(l.now, e) {
 		switch a := a.(type) {
 		case Listeners:
@@ -158,17 +159,19 @@ func (l *history) checkMerged(t *rapid.T, s *core.Snapshot) {
 
 // checkListeners compares the listener views with all configurations that this process has had.
 func (l *history) checkListeners(t *rapid.T, s *core.Snapshot) {
-	if len(s.Listeners) != len(l.listeners) || len(s.Listeners) > 0 && &s.Listeners[0] != &l.listeners[0] {
+	if len(s.Listeners) != len(l.listeners) || (len(s.Listeners) > 0 && &s.Listeners[0] != &l.listeners[0]) {
 		t.Fatalf("the snapshot has the listeners %+v, want the slice of the last Listeners action, %+v", s.Listeners, l.listeners)
 	}
 	configured := map[core.ListenerID]*core.Listener{}
 	for i := range l.cfg.Listeners {
 		c := &l.cfg.Listeners[i]
-		configured[c.ID], l.used[c.ID] = c, c.Name
+		configured[c.ID] = c
+		l.used[c.ID] = c.Name
 	}
 	for i := range s.Listeners {
-		v, id := &s.Listeners[i], core.ListenerID(i)
-		if c := configured[id]; v.Name != l.used[id] || v.Retired != (c == nil && v.Name != "") || c != nil && !slices.Equal(v.Routes, c.Routes) {
+		v := &s.Listeners[i]
+		id := core.ListenerID(i)
+		if c := configured[id]; v.Name != l.used[id] || v.Retired != (c == nil && v.Name != "") || (c != nil && !slices.Equal(v.Routes, c.Routes)) {
 			t.Fatalf("listener %d is %+v, want the name %q and to match its configuration %+v (retired if nil)", id, v, l.used[id], c)
 		}
 		for _, r := range v.Routes {
@@ -196,7 +199,8 @@ func (l *history) checkPool(t *rapid.T, p *core.PoolView) {
 	var weight uint64
 	takers := 0
 	for i := range p.Nodes {
-		n, r := &p.Nodes[i], &p.Table.Roster[i]
+		n := &p.Nodes[i]
+		r := &p.Table.Roster[i]
 		withheld := n.Phase == core.PhaseStarting && p.ActiveNodes > 0 && l.w.poolOf(p.ID).allNodes[n.ID].withheld
 		switch {
 		case n.ID != r.ID || n.Live == nil:
@@ -229,11 +233,15 @@ func (l *history) checkStatus(t *rapid.T, s core.Status) {
 	}
 	for i, p := range s.Pools {
 		v := &l.snap.Pools[i]
-		slots, effective, inFlight := 0, 0.0, int64(0)
+		slots := 0
+		effective := 0.0
+		inFlight := int64(0)
 		for _, n := range p.Nodes {
-			slots, effective, inFlight = slots+n.Slots, effective+n.Effective, inFlight+n.InFlight
+			slots = slots + n.Slots
+			effective = effective + n.Effective
+			inFlight = inFlight + n.InFlight
 		}
-		if len(p.Nodes) > 0 && v.EffectiveWeight > 0 && slots != v.Table.Slots() || int64(effective*core.WeightOne+0.5) != int64(v.EffectiveWeight) || inFlight > p.InFlight ||
+		if (len(p.Nodes) > 0 && v.EffectiveWeight > 0 && slots != v.Table.Slots()) || int64(effective*core.WeightOne+0.5) != int64(v.EffectiveWeight) || inFlight > p.InFlight ||
 			p.Panic != (v.ActiveNodes == 0 && slices.ContainsFunc(v.Table.Roster, func(r core.RosterNode) bool { return r.Weight > 0 && !r.Closed })) {
 			t.Fatalf("the slots, weights, requests in flight or panic flag of status %+v do not match the pool %+v", p, v)
 		}
@@ -312,8 +320,12 @@ func (l *history) restart(t *rapid.T) {
 		}
 	}
 	l.w = NewWorld(l.disk.origin(1))
-	l.snap, l.facts, l.listeners, l.listed = nil, nil, nil, nil
-	l.open, l.used = map[nodeAt]*core.Live{}, map[core.ListenerID]string{}
+	l.snap = nil
+	l.facts = nil
+	l.listeners = nil
+	l.listed = nil
+	l.open = map[nodeAt]*core.Live{}
+	l.used = map[core.ListenerID]string{}
 	if l.edits != nil {
 		l.step(t, Edited{l.edits})
 	}

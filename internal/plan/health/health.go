@@ -77,9 +77,11 @@ type Passive struct {
 // after cfg.Rise consecutive successes once its ejection has ended.
 func (n *Node) Probed(cfg *core.HealthSettings, now mono.Time, p Probe) (changed bool) {
 	if p.OK {
-		n.passes, n.failures = n.passes+1, 0
+		n.passes = n.passes + 1
+		n.failures = 0
 	} else {
-		n.passes, n.failures = 0, n.failures+1
+		n.passes = 0
+		n.failures = n.failures + 1
 	}
 	switch {
 	case p.OK && n.State == core.Unhealthy:
@@ -94,7 +96,7 @@ func (n *Node) Probed(cfg *core.HealthSettings, now mono.Time, p Probe) (changed
 	default:
 		n.setState(core.Degraded, p.Reason, now)
 	}
-	n.Passing = n.State == core.Healthy || n.Passing && !n.Failing(cfg)
+	n.Passing = n.State == core.Healthy || (n.Passing && !n.Failing(cfg))
 	return n.changed(cfg, now)
 }
 
@@ -224,7 +226,8 @@ func (n *Node) Recheck(now mono.Time) {
 
 func (n *Node) setState(v core.Health, reason string, now mono.Time) {
 	if n.State != v {
-		n.State, n.Since = v, now
+		n.State = v
+		n.Since = now
 	}
 	n.OnProbation = false
 	n.Reason = reason

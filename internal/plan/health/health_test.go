@@ -176,8 +176,10 @@ func TestRandomEventsKeepInvariants(t *testing.T) {
 		var n health.Node
 		now := mono.Time(start)
 		row := uint64(0) // errors in a row, by the documented approximation
-		lastVerdict, lastFactor := n.State, uint32(1000)
-		fails, passes := 0, 0
+		lastVerdict := n.State
+		lastFactor := uint32(1000)
+		fails := 0
+		passes := 0
 		for range 200 {
 			now = now.Add(time.Duration(rnd.IntN(3000)) * time.Millisecond)
 			before := n.State
@@ -187,11 +189,14 @@ func TestRandomEventsKeepInvariants(t *testing.T) {
 				if cfg.Kind == core.HealthNone {
 					continue
 				}
-				probed, passed = true, rnd.IntN(3) > 0
+				probed = true
+				passed = rnd.IntN(3) > 0
 				if passed {
-					passes, fails = passes+1, 0
+					passes = passes + 1
+					fails = 0
 				} else {
-					passes, fails = 0, fails+1
+					passes = 0
+					fails = fails + 1
 				}
 				cause = !passed && (before == core.Checking || fails >= cfg.Fall)
 				changed = n.Probed(&cfg, now, health.Probe{OK: passed, Reason: "probe"})
@@ -201,7 +206,7 @@ func TestRandomEventsKeepInvariants(t *testing.T) {
 				if row += p.Broken + p.Errors; p.Good > 0 {
 					row = 0
 				}
-				cause = p.ConnectFail > 0 || cfg.Burst > 0 && row >= uint64(cfg.Burst) && p.AtFault
+				cause = p.ConnectFail > 0 || (cfg.Burst > 0 && row >= uint64(cfg.Burst) && p.AtFault)
 				changed = n.RequestsEnded(&cfg, now, p)
 			default:
 				changed = n.Tick(&cfg, now)
@@ -229,7 +234,8 @@ func TestRandomEventsKeepInvariants(t *testing.T) {
 			if before != core.Unhealthy && n.State == core.Unhealthy && !probed {
 				passes = 0
 			}
-			lastVerdict, lastFactor = n.State, factor
+			lastVerdict = n.State
+			lastFactor = factor
 		}
 		// Without further failures, the node regains its full weight within the longest ejection, the
 		// required probes and slow start.

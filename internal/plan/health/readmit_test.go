@@ -10,7 +10,8 @@ import (
 
 func TestReadmissionNeitherDoublesNorResetsTheNextEjection(t *testing.T) {
 	cfg := &core.HealthSettings{Kind: core.HealthNone, Burst: 5, Eject: 10 * time.Second, SlowStart: time.Minute}
-	n, now := new(Node), mono.Time(time.Hour)
+	n := new(Node)
+	now := mono.Time(time.Hour)
 	fail := func(errors uint64) { n.RequestsEnded(cfg, now, Passive{Errors: errors, AtFault: true}) }
 	timeOut := func() time.Duration {
 		began := now

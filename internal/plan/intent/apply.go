@@ -122,7 +122,9 @@ func (a *applier) addNode(n core.Node) (bool, error) {
 	if a.pool.Announced {
 		return false, refuse(core.CodeBadChange, "pool %s is an announced service: only its agents can add nodes", quoted(string(a.pool.ID)))
 	}
-	n.Sources, n.Holds, n.Ports = nil, nil, addPorts(nil, n.Ports)
+	n.Sources = nil
+	n.Holds = nil
+	n.Ports = addPorts(nil, n.Ports)
 	n.Public = strings.ToLower(strings.Trim(n.Public, "[]"))
 	completeAddress(&n, &a.pool)
 	if why := cmp.Or(nodeProblem(&n, a.pool.Settings.AllowLinkLocal), missingPort(&n, &a.pool)); why != "" {
@@ -198,7 +200,8 @@ func (a *applier) removeNode(id core.NodeID) (bool, error) {
 	a.edits.Nodes = slices.Delete(slices.Clone(a.edits.Nodes), mine, mine+1)
 	// A later node with this name is a new node, so drop its weight and hold. Pins belong to their
 	// keys and are kept.
-	a.edits.Weights, a.edits.Holds = without(a.edits.Weights, id), without(a.edits.Holds, id)
+	a.edits.Weights = without(a.edits.Weights, id)
+	a.edits.Holds = without(a.edits.Holds, id)
 	return true, nil
 }
 
@@ -347,7 +350,8 @@ func with[V any](m map[core.NodeID]V, k core.NodeID, v V) map[core.NodeID]V {
 // without returns a copy of m without k, or nil if the copy would be empty.
 func without[V any](m map[core.NodeID]V, k core.NodeID) map[core.NodeID]V {
 	next := maps.Clone(m)
-	if delete(next, k); len(next) == 0 {
+	delete(next, k)
+	if len(next) == 0 {
 		return nil
 	}
 	return next

@@ -111,7 +111,8 @@ func (m *model) change(c core.Change) string {
 		p := modelOf(conf, e.value(), m.listed, 0)
 		have, there := e.nodes[c.Node.ID]
 		if n := p.node(c.Node.ID); !there && n != nil {
-			have, there = n.Node, true
+			have = n.Node
+			there = true
 		}
 		if there {
 			if have.Addr == c.Node.Addr && have.Weight == c.Node.Weight && have.Zone == c.Node.Zone {
@@ -290,10 +291,12 @@ func TestRandomChangesMatchModel(t *testing.T) {
 
 // change applies c with Apply and to the model, and compares the results.
 func change(t *rapid.T, m *model, e *core.Edits, c core.Change) *core.Edits {
-	before, was := "", m.text()
+	before := ""
+	was := m.text()
 	rev := uint64(0)
 	if e != nil {
-		before, rev = fmt.Sprint(*e), e.Rev
+		before = fmt.Sprint(*e)
+		rev = e.Rev
 	}
 	next, err := Apply(m.cfg, e, m.listed, c)
 	if code := m.change(c); codeOf(err) != code {
@@ -436,7 +439,8 @@ func TestRemovingNodeDropsWeightAndHoldButKeepsPins(t *testing.T) {
 func TestApplyDoesNotAliasItsArguments(t *testing.T) {
 	cfg := onePool("a=10.0.0.1:80")
 	n := listing("api", "c=10.0.0.3:80").Nodes[0]
-	n.Sources, n.Holds = []core.Source{{Kind: "file"}}, []core.Hold{{Kind: core.Down}}
+	n.Sources = []core.Source{{Kind: "file"}}
+	n.Holds = []core.Hold{{Kind: core.Down}}
 	pin := core.PinIntent{Key: "k", Nodes: []core.NodeID{"a"}}
 	e, _ := Apply(cfg, nil, nil, core.AddNode{Pool: "fn", Node: n})
 	e, _ = Apply(cfg, e, nil, core.SetPin{Pool: "fn", Pin: pin})
@@ -460,7 +464,8 @@ func TestEditsHaveLimits(t *testing.T) {
 	if _, err := Apply(cfg, edits(p), nil, pin); codeOf(err) != core.CodeBadChange || err.Error() != `pool "fn" has 10000 pins, which is the limit; use another pool for more` {
 		t.Errorf("Apply with one pin too many = %v, want the error about the pin limit", err)
 	}
-	pin.Pin.Key, pin.Pin.Homes = "k00007", 2
+	pin.Pin.Key = "k00007"
+	pin.Pin.Homes = 2
 	if e, err := Apply(cfg, edits(p), nil, pin); err != nil || len(e.Pools["fn"].Pins) != MaxPins || e.Pools["fn"].Pins[7].Homes != 2 || p.Pins[7].Homes != 1 {
 		t.Errorf("replacing a pin at the limit: error %v; want the pin replaced, and the input unchanged", err)
 	}

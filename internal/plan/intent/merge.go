@@ -37,7 +37,8 @@ type Overdue func(core.Hold) bool
 // precedence wins. The operators' weights, holds, pins and homes are applied last. A Draining hold
 // whose deadline has passed becomes Down.
 func Merge(cfg *core.Config, e *core.Edits, listed []core.Listing, overdue Overdue) (pools []core.Pool, notes map[core.PoolID][]string) {
-	pools, notes = make([]core.Pool, len(cfg.Pools)), map[core.PoolID][]string{}
+	pools = make([]core.Pool, len(cfg.Pools))
+	notes = map[core.PoolID][]string{}
 	in := byPool(listed)
 	for i := range cfg.Pools {
 		id := cfg.Pools[i].ID
@@ -68,15 +69,18 @@ type Overridden struct {
 // FindOverridden returns the values that edits override, by pool. Pools without overridden values are
 // omitted.
 func FindOverridden(cfg *core.Config, e *core.Edits, listed []core.Listing) map[core.PoolID]Overridden {
-	all, in := map[core.PoolID]Overridden{}, byPool(listed)
+	all := map[core.PoolID]Overridden{}
+	in := byPool(listed)
 	for i := range cfg.Pools {
-		conf, of := &cfg.Pools[i], editsOf(e, cfg.Pools[i].ID)
+		conf := &cfg.Pools[i]
+		of := editsOf(e, cfg.Pools[i].ID)
 		if isEmpty(of) {
 			continue
 		}
 		b := Overridden{Weights: map[core.NodeID]uint32{}}
 		if len(of.Weights)+len(of.Nodes) > 0 {
-			inForce, bySource := map[core.NodeID]uint32{}, map[core.NodeID]listedNode{}
+			inForce := map[core.NodeID]uint32{}
+			bySource := map[core.NodeID]listedNode{}
 			for _, o := range listedNodes(conf, of, in[conf.ID]) {
 				if inForce[o.ID] == 0 {
 					inForce[o.ID] = cmp.Or(of.Weights[o.ID], o.Weight)
@@ -272,7 +276,8 @@ func (m *merger) mergeNodes(offers []listedNode) {
 			if n.Addr != o.Addr {
 				m.notes.add("node %s is at %s according to %s; %s lists it at %s, which is ignored", quoted(string(o.ID)), n.Addr, sourceName(n), sourceName(&o.Node), o.Addr)
 			}
-			n.Sources, n.Holds = addSources(n.Sources, o.Sources), append(n.Holds, o.Holds...)
+			n.Sources = addSources(n.Sources, o.Sources)
+			n.Holds = append(n.Holds, o.Holds...)
 			n.Label = cmp.Or(n.Label, o.Label) // older releases list no labels
 			continue
 		}
@@ -285,9 +290,11 @@ func (m *merger) mergeNodes(offers []listedNode) {
 			over++
 			continue
 		}
-		m.indexOf[o.ID], byAddr[o.Addr] = len(nodes), len(nodes)
+		m.indexOf[o.ID] = len(nodes)
+		byAddr[o.Addr] = len(nodes)
 		n := o.Node
-		n.Sources, n.Holds = slices.Clone(n.Sources), slices.Clone(n.Holds)
+		n.Sources = slices.Clone(n.Sources)
+		n.Holds = slices.Clone(n.Holds)
 		nodes = append(nodes, n)
 	}
 	if over > 0 {
@@ -339,7 +346,8 @@ func (m *merger) node(id core.NodeID) *core.Node {
 
 func (m *merger) applyWeights(weights map[core.NodeID]uint32) {
 	for _, id := range slices.Sorted(maps.Keys(weights)) {
-		w, n := weights[id], m.node(id)
+		w := weights[id]
+		n := m.node(id)
 		switch {
 		case n == nil:
 			m.notes.add("a weight for node %s is not applied: the node is not in the pool now", quoted(string(id)))
@@ -353,7 +361,8 @@ func (m *merger) applyWeights(weights map[core.NodeID]uint32) {
 
 func (m *merger) applyHolds(holds map[core.NodeID]core.Hold, overdue Overdue) {
 	for _, id := range slices.Sorted(maps.Keys(holds)) {
-		h, n := holds[id], m.node(id)
+		h := holds[id]
+		n := m.node(id)
 		switch {
 		case n == nil:
 			m.notes.add("a hold on node %s is not applied: the node is not in the pool now", quoted(string(id)))
@@ -393,7 +402,8 @@ func (m *merger) mergePins(configured, edited []core.PinIntent) {
 				continue
 			}
 			if p, ok := m.usablePin(p); ok {
-				pins[p.Key], taken[p.Key] = p, true
+				pins[p.Key] = p
+				taken[p.Key] = true
 			}
 		}
 	}

@@ -18,7 +18,10 @@ import (
 
 func TestMergeMatchesModelAndYieldsBuildableTables(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		cfg, e, listed, now := drawConfig(t), drawEdits(t), drawListed(t), rapid.Int64Range(0, 20).Draw(t, "now")
+		cfg := drawConfig(t)
+		e := drawEdits(t)
+		listed := drawListed(t)
+		now := rapid.Int64Range(0, 20).Draw(t, "now")
 		before := fmt.Sprint(cfg, e, listed)
 		pools, notes := Merge(cfg, e, listed, overdueAt(now))
 		if after := fmt.Sprint(cfg, e, listed); after != before {
@@ -45,7 +48,9 @@ func build(prev *core.Table, p *core.Pool) (*core.Table, error) {
 
 func TestMergeIsOrderIndependent(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		cfg, e, listed := drawConfig(t), drawEdits(t), drawListed(t)
+		cfg := drawConfig(t)
+		e := drawEdits(t)
+		listed := drawListed(t)
 		// The same source may list a name twice, in one listing or in two.
 		if len(listed) > 0 {
 			l := listed[0]
@@ -160,7 +165,8 @@ func TestStrongestSourceWins(t *testing.T) {
 	kinds := []string{"api", "file", "lb_nodes", "agent", "dns", "other"}
 	for i, stronger := range kinds {
 		for _, weaker := range kinds[i+1:] {
-			cfg, e := onePool(), &core.Edits{}
+			cfg := onePool()
+			e := &core.Edits{}
 			var listed []core.Listing
 			for _, l := range []core.Listing{listing(weaker, "x=10.0.0.1:80", "same=10.0.0.2:80"), listing(stronger, "y=10.0.0.1:80", "same=10.0.0.3:80")} {
 				switch l.Source.Kind {
@@ -228,9 +234,12 @@ func TestHoldsOfOtherCausesStayBesideTheOperators(t *testing.T) {
 
 func TestSourceIsListedOnce(t *testing.T) {
 	l := listing("agent", "a=10.0.0.1:80", "a=10.0.0.1:80")
-	l.Source.From, l.Source.Rev = "m1", 7
-	older, other := l, l
-	older.Source.Rev, other.Source.From = 6, "m2"
+	l.Source.From = "m1"
+	l.Source.Rev = 7
+	older := l
+	other := l
+	older.Source.Rev = 6
+	other.Source.From = "m2"
 	pools, notes := Merge(onePool(), nil, []core.Listing{older, other, l}, nil)
 	want := []core.Source{{Kind: "agent", From: "m1", Rev: 7}, {Kind: "agent", From: "m2", Rev: 7}}
 	if n := pools[0].Intent.Nodes; len(n) != 1 || !slices.Equal(n[0].Sources, want) || len(notes) > 0 {
@@ -304,7 +313,8 @@ func TestOverriddenValuesComeFromStrongestSource(t *testing.T) {
 	cfg.Pools[0].Intent.Pins = []core.PinIntent{{Key: "j", Homes: 1}, {Key: "k", Homes: 1}, {Key: "l", Homes: 1}}
 	cfg.Pools = append(cfg.Pools, core.Pool{ID: "other"})
 	table := listing("lb_nodes", "a=10.0.0.1:80", "d=10.0.0.4:80")
-	table.Nodes[0].Weight, table.Nodes[1].Weight = 7, 8
+	table.Nodes[0].Weight = 7
+	table.Nodes[1].Weight = 8
 	added := listing("api", "c=10.0.0.3:80", "e=10.0.0.5:80", "f=10.0.0.6:80").Nodes // the file lists the first, too
 	added[0].Weight = 3
 	e := edits(core.PoolEdits{Nodes: added, Weights: map[core.NodeID]uint32{"a": 500, "b": core.WeightOne, "d": 500, "f": 500, "gone": 500}, Homes: 3,
@@ -322,7 +332,8 @@ func TestOverriddenValuesComeFromStrongestSource(t *testing.T) {
 func TestLatestListingDeterminesNodeAddress(t *testing.T) {
 	from := func(balancer core.MemberID, rev uint64, nodes ...string) core.Listing {
 		l := listing("srv:api.internal", nodes...)
-		l.Source.From, l.Source.Rev = balancer, rev
+		l.Source.From = balancer
+		l.Source.Rev = rev
 		return l
 	}
 	cfg := &core.Config{Pools: []core.Pool{{ID: "fn"}}}
@@ -341,7 +352,8 @@ func TestLatestListingDeterminesNodeAddress(t *testing.T) {
 func TestPinsWaitForNodesThatASourceMayList(t *testing.T) {
 	pins := []core.PinIntent{{Key: "big", Nodes: []core.NodeID{"10.0.0.9:80"}}, {Key: "two", Homes: 2}}
 	for _, pool := range []core.Pool{{Sources: []core.NodeSource{{Scheme: "docker", Name: "app"}}}, {Service: "shop"}} {
-		pool.ID, pool.Intent.Pins = "fn", pins
+		pool.ID = "fn"
+		pool.Intent.Pins = pins
 		cfg := &core.Config{Pools: []core.Pool{pool}}
 		pools, notes := Merge(cfg, nil, nil, nil)
 		if got := pools[0].Intent.Pins; len(got) != 1 || got[0].Key != "two" || len(notes["fn"]) != 1 {

@@ -54,7 +54,7 @@ func portsProblem(n *core.Node) string {
 // missingPort returns a message if a node lacks a port that its pool uses, or "".
 func missingPort(n *core.Node, pool *core.Pool) string {
 	for _, name := range pool.UsedPorts {
-		if n.Ports[name] == 0 && pool.Ports[name] == 0 || strings.HasPrefix(n.Addr, "unix:") {
+		if (n.Ports[name] == 0 && pool.Ports[name] == 0) || strings.HasPrefix(n.Addr, "unix:") {
 			return fmt.Sprintf("it has no port %s, which a route or the health check of its pool uses", quoted(name))
 		}
 	}
@@ -79,7 +79,8 @@ func sharePorts(offers []listedNode) {
 	for i := range offers {
 		o := &offers[i]
 		all := shared[key{o.ID, hostOf(o.Addr)}]
-		o.Ports, o.Public = all.Ports, all.Public
+		o.Ports = all.Ports
+		o.Public = all.Public
 	}
 }
 

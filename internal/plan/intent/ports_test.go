@@ -41,7 +41,10 @@ func TestNodesAreAddedWithPorts(t *testing.T) {
 	} {
 		cfg := onePool()
 		pool := &cfg.Pools[0]
-		pool.Ports, pool.Health.Port, pool.UsedPorts, c.node.Weight = c.pool, c.probed, []string{"web"}, core.WeightOne
+		pool.Ports = c.pool
+		pool.Health.Port = c.probed
+		pool.UsedPorts = []string{"web"}
+		c.node.Weight = core.WeightOne
 		e, err := Apply(cfg, nil, nil, core.AddNode{Pool: "fn", Node: c.node})
 		if got := fmt.Sprint(mergedPorts(cfg, e, nil), err); !strings.Contains(got, c.want) {
 			t.Errorf("adding %+v gave %s, want it to contain %s", c.node, got, c.want)
@@ -52,8 +55,10 @@ func TestNodesAreAddedWithPorts(t *testing.T) {
 		if again, err := Apply(cfg, e, nil, core.AddNode{Pool: "fn", Node: c.node}); again != e {
 			t.Errorf("adding %+v again returned other edits (error %v), want no change", c.node, err)
 		}
-		morePorts, otherHost := c.node, c.node
-		morePorts.Ports, otherHost.Public = addPorts(c.node.Ports, ports{"z": 9}), "z.test"
+		morePorts := c.node
+		otherHost := c.node
+		morePorts.Ports = addPorts(c.node.Ports, ports{"z": 9})
+		otherHost.Public = "z.test"
 		for _, n := range []core.Node{morePorts, otherHost} {
 			if _, err := Apply(cfg, e, nil, core.AddNode{Pool: "fn", Node: n}); codeOf(err) != core.CodeNodeExists {
 				t.Errorf("adding %+v over an existing node = %v, want code %s", n, err, core.CodeNodeExists)
@@ -65,7 +70,8 @@ func TestNodesAreAddedWithPorts(t *testing.T) {
 func TestSourcesShareThePortsOfANode(t *testing.T) {
 	offer := func(kind, node, public string, p ports) core.Listing {
 		l := listing(kind, node)
-		l.Nodes[0].Ports, l.Nodes[0].Public = p, public
+		l.Nodes[0].Ports = p
+		l.Nodes[0].Public = public
 		return l
 	}
 	const lacks = `node "a" from the configuration is left out: it has no port "web", which a route or the health check of its pool uses`

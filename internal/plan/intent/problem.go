@@ -55,7 +55,8 @@ func addressProblem(addr string, linkLocal bool) string {
 		return ""
 	}
 	i := strings.LastIndexByte(addr, ':')
-	host, port := addr[:max(i, 0)], addr[i+1:]
+	host := addr[:max(i, 0)]
+	port := addr[i+1:]
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 || strconv.FormatUint(n, 10) != port {
 		return "does not end with a port, as in 10.0.0.11:8080"
 	}
@@ -67,7 +68,7 @@ func addressProblem(addr string, linkLocal bool) string {
 		return "is neither a host and a port nor unix:/path"
 	case err != nil:
 		return "" // a host name; its address is checked when dialing
-	case bracketed != ip.Is6() || ip.Is4In6() || ip.String() != inner || bracketed && host != "["+inner+"]":
+	case bracketed != ip.Is6() || ip.Is4In6() || ip.String() != inner || (bracketed && host != "["+inner+"]"):
 		return "is not in its shortest form"
 	case ip.IsUnspecified() || ip.IsMulticast() || ip == netip.AddrFrom4([4]byte{255, 255, 255, 255}):
 		return "is not a unicast address"

@@ -29,7 +29,7 @@ func readyNodes(l *core.Listing) []core.Node {
 // terminatingNodes returns the nodes of a listing that drain in a pool.
 func terminatingNodes(l *core.Listing, conf *core.Pool) (all []listedNode) {
 	for _, u := range l.Unready {
-		if !u.Terminating || !u.Serving && conf.Intent.Policy.Owner == core.Shared {
+		if !u.Terminating || (!u.Serving && conf.Intent.Policy.Owner == core.Shared) {
 			continue
 		}
 		n := u.Node
@@ -66,7 +66,7 @@ func (m *merger) describeListings(listed []core.Listing) {
 	for i := range listed {
 		l := &listed[i]
 		p.Exact = p.Exact || l.Exact
-		p.Central = p.Central || l.Exact && sourcekind.IsCentral(l.Source.Kind)
+		p.Central = p.Central || (l.Exact && sourcekind.IsCentral(l.Source.Kind))
 		for _, u := range l.Unready {
 			if m.node(u.Node.ID) == nil && nodeProblem(&u.Node, true) == "" {
 				u.Node.Sources = []core.Source{l.Source}

@@ -38,7 +38,8 @@ func describeNodes(cfg *core.Config, e *core.Edits, listed ...core.Listing) stri
 }
 
 func TestTerminatingNodeDrainsUntilNoOtherIsOpen(t *testing.T) {
-	serving, stopped := core.UnreadyNode{Terminating: true, Serving: true}, core.UnreadyNode{Terminating: true}
+	serving := core.UnreadyNode{Terminating: true, Serving: true}
+	stopped := core.UnreadyNode{Terminating: true}
 	const ready, drains = "new=10.0.0.2:80", "new is open; old is held (terminating)"
 	type listings = []core.Listing
 	for name, c := range map[string]struct {

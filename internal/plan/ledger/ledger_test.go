@@ -61,7 +61,8 @@ func pair(t *testing.T, shared bool) (a, b *balancer) {
 				return now
 			},
 			Apply: func(e *core.Edits) (err error) {
-				err, b.rejects = b.rejects, nil
+				err = b.rejects
+				b.rejects = nil
 				if err == nil {
 					b.applied = e
 				}

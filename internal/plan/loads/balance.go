@@ -51,7 +51,7 @@ func (p *pool) extentOf(load func(*node) float64) extent {
 // exceeds reports whether a load is above high times the mean. A node that is merely above the
 // mean also counts if another is below low times the mean, as a new node in a large pool is.
 func (e extent) exceeds(load, high, low float64) bool {
-	return load-e.least >= leastGap && (load > high*e.mean || load > e.mean && e.least < low*e.mean)
+	return load-e.least >= leastGap && (load > high*e.mean || (load > e.mean && e.least < low*e.mean))
 }
 
 // balance decides which nodes give up keys.
@@ -65,9 +65,11 @@ func (p *pool) balance() {
 			n.lasting = 0 // the pool rests, and takes no more samples
 		}
 	}
-	recent, lasting := p.extentOf(recentOf), p.extentOf(lastingOf)
+	recent := p.extentOf(recentOf)
+	lasting := p.extentOf(lastingOf)
 	for i := range p.nodes {
-		n, v := &p.nodes[i], &p.view.Nodes[i]
+		n := &p.nodes[i]
+		v := &p.view.Nodes[i]
 		scale := core.WeightOne / float64(max(v.EffectiveWeight, 1))
 		n.active = v.EffectiveWeight > 0 && recent.exceeds(recentOf(n)*scale, stopHigh, stopLow) &&
 			(n.active || lasting.exceeds(n.lasting*scale, startHigh, startLow))

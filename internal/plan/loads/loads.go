@@ -37,7 +37,9 @@ func (t *Tracker) Follow(views []core.PoolView) {
 	for _, p := range t.pools {
 		old[p.live] = p
 	}
-	t.pools, t.byRoster, t.resting = make([]*pool, 0, len(views)), make(map[uint64]*pool, len(views)), false
+	t.pools = make([]*pool, 0, len(views))
+	t.byRoster = make(map[uint64]*pool, len(views))
+	t.resting = false
 	for i := range views {
 		view := &views[i]
 		if !view.Spreads() {
@@ -49,7 +51,8 @@ func (t *Tracker) Follow(views []core.PoolView) {
 		}
 		delete(old, view.Live)
 		p.follow(view)
-		t.pools, t.byRoster[p.roster] = append(t.pools, p), p
+		t.pools = append(t.pools, p)
+		t.byRoster[p.roster] = p
 	}
 	for _, p := range old {
 		p.reset()

@@ -56,7 +56,8 @@ func (b *balancer) change(change func(*core.PoolView)) {
 	b.pools = slices.Clone(b.pools)
 	for i := range b.pools {
 		p := &b.pools[i]
-		p.Nodes, p.Table = slices.Clone(p.Nodes), &core.Table{}
+		p.Nodes = slices.Clone(p.Nodes)
+		p.Table = &core.Table{}
 		change(p)
 		for _, n := range p.Nodes {
 			p.Table.Roster = append(p.Table.Roster, core.RosterNode{ID: n.ID, Weight: core.WeightOne})
@@ -242,7 +243,8 @@ func TestReportsFitPackets(t *testing.T) {
 		want := make([]float64, size.nodes)
 		inFlight := make([]int64, size.nodes)
 		for i := range want {
-			want[i], inFlight[i] = float64(1+i%50), int64(1+i%50)
+			want[i] = float64(1 + i%50)
+			inFlight[i] = int64(1 + i%50)
 		}
 		c.all[1].set(inFlight...)
 		c.pass(20 * time.Second)

@@ -49,7 +49,9 @@ type node struct {
 // follow switches to a new view. Nodes keep their loads if their positions in the roster change.
 func (p *pool) follow(view *core.PoolView) {
 	old := p.view
-	p.view, p.live, p.changed = view, view.Live, true
+	p.view = view
+	p.live = view.Live
+	p.changed = true
 	if old == nil || old.Table != view.Table {
 		if roster := rosterID(view); old == nil || roster != p.roster {
 			p.roster = roster
@@ -108,7 +110,8 @@ func (p *pool) sample(now mono.Time) {
 		p.activeTicks--
 	}
 	for i := range p.nodes {
-		n, v := &p.nodes[i], &p.view.Nodes[i]
+		n := &p.nodes[i]
+		v := &p.view.Nodes[i]
 		n.weight = smooth(n.weight, float64(v.EffectiveWeight))
 		if p.activeTicks == 0 && len(p.peers) == 0 {
 			n.weight = float64(v.EffectiveWeight) // there are no loads to lag with
@@ -130,7 +133,9 @@ func (p *pool) sample(now mono.Time) {
 		load.Durations = &p.live.Durations
 	}
 	p.keys.Sample(&p.view.Live.Keys, load)
-	p.idle, p.changed, p.sampledAt = !p.published, false, now
+	p.idle = !p.published
+	p.changed = false
+	p.sampledAt = now
 }
 
 func smooth(mean, sample float64) float64 {
@@ -200,7 +205,8 @@ func (p *pool) publish() keyload.Pool {
 // reset clears the live counters of a pool that is no longer tracked.
 func (p *pool) reset() {
 	clear(p.nodes)
-	p.activeTicks, p.peers = 0, nil
+	p.activeTicks = 0
+	p.peers = nil
 	p.publish()
 	p.balance()
 	p.keys.Reset(&p.view.Live.Keys)

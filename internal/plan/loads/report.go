@@ -84,7 +84,8 @@ func (t *Tracker) Receive(from core.Incarnation, r Report, now mono.Time) {
 	for _, part := range r.Parts {
 		if p := t.byRoster[part.Roster]; p != nil && int(part.First)+len(part.Loads) <= len(p.nodes) {
 			p.receive(from, part, now.Add(staleAfter))
-			p.changed, t.resting = true, false
+			p.changed = true
+			t.resting = false
 		}
 	}
 }
@@ -92,7 +93,8 @@ func (t *Tracker) Receive(from core.Incarnation, r Report, now mono.Time) {
 func (p *pool) receive(from core.Incarnation, part Part, staleAt mono.Time) {
 	at := slices.IndexFunc(p.peers, func(peer peerLoads) bool { return peer.from == from })
 	if at < 0 {
-		at, p.peers = len(p.peers), append(p.peers, peerLoads{from: from, nodes: make([]peerReport, len(p.nodes))})
+		at = len(p.peers)
+		p.peers = append(p.peers, peerLoads{from: from, nodes: make([]peerReport, len(p.nodes))})
 	}
 	peer := &p.peers[at]
 	peer.staleAt = staleAt

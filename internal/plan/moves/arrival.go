@@ -21,7 +21,8 @@ func (p *Planner) Arrived() (some bool) {
 	for _, n := range p.nodes {
 		ready := n.open() && p.steady(n)
 		if n.arrived && ready && !p.rollout.reserves(n, p.now) {
-			n.arrived, n.recheck = false, displaced
+			n.arrived = false
+			n.recheck = displaced
 			some = some || math.Abs(n.excess()) > startDeviation*n.share || p.needsSleepers() == n
 		}
 	}
@@ -36,7 +37,8 @@ func (p *Planner) observeWeight(n *node, old uint32) {
 	case !p.hasUnits():
 		n.arrived = false
 	case changed && !rejoined:
-		n.arrived, n.joinedAt = true, p.now
+		n.arrived = true
+		n.joinedAt = p.now
 	}
 }
 

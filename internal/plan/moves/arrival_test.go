@@ -22,7 +22,8 @@ func TestNodeThatJoinsDuringAnOutageKeepsAShareAfterIt(t *testing.T) {
 }
 
 func TestReturnAfterAMissedDrainIsNoJoin(t *testing.T) {
-	leader, follower := newFleet(t, 1, 3, times(60, 1)...), newFleet(t, 1, 3, times(60, 1)...)
+	leader := newFleet(t, 1, 3, times(60, 1)...)
+	follower := newFleet(t, 1, 3, times(60, 1)...)
 	follow := func() {
 		follower.now = follower.now.Add(steadyAfter)
 		follower.Table = leader.Table
@@ -152,7 +153,8 @@ func TestRolloutKeepsANewNodeEmptyForTheNodeThatItReplaces(t *testing.T) {
 
 func TestDrainSoonAfterStartupIsNoRollout(t *testing.T) {
 	f := fleetWith(t, layout{{}, times(9, 10)})
-	f.Planner, f.now = Planner{}, mono.Time(time.Second)
+	f.Planner = Planner{}
+	f.now = mono.Time(time.Second)
 	f.wait(20 * time.Second)
 	f.Nodes[0].Draining = true
 	f.count()

@@ -25,7 +25,8 @@ func TestLargeMovesAreReportedWithTheirCause(t *testing.T) {
 	f.Dead.Dead[0] = 1 << home
 	f.run(time.Second)
 	want(from, to, Failure)
-	f.groups[key], f.Dead.Dead[0] = 150, 0
+	f.groups[key] = 150
+	f.Dead.Dead[0] = 0
 	f.run(10 * time.Second)
 	want(to, from, Return)
 	f.setDraining(int(home), true)

@@ -10,14 +10,22 @@ import (
 // any other method.
 func (p *Planner) Clone() Planner {
 	c := *p
-	c.slots, c.used, c.recent, c.seen = slices.Clone(p.slots), slices.Clone(p.used), slices.Clone(p.recent), slices.Clone(p.seen)
-	c.step, c.nodes, c.moved = Step{}, nil, nil
-	c.byID, c.keys = make(map[core.NodeID]*node, len(p.byID)), make(map[core.KeyHash]*unit, len(p.keys))
+	c.slots = slices.Clone(p.slots)
+	c.used = slices.Clone(p.used)
+	c.recent = slices.Clone(p.recent)
+	c.seen = slices.Clone(p.seen)
+	c.step = Step{}
+	c.nodes = nil
+	c.moved = nil
+	c.byID = make(map[core.NodeID]*node, len(p.byID))
+	c.keys = make(map[core.KeyHash]*unit, len(p.keys))
 	copies := make(map[*node]*node, len(p.byID))
 	for id, n := range p.byID {
 		own := *n
-		own.units, own.sleepers = nil, nil
-		c.byID[id], copies[n] = &own, &own
+		own.units = nil
+		own.sleepers = nil
+		c.byID[id] = &own
+		copies[n] = &own
 	}
 	clone := func(u unit) *unit {
 		u.owner = copies[u.owner]

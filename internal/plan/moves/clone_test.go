@@ -20,7 +20,8 @@ func TestDryRunPredictsTheStepAndLeavesThePlannerAlone(t *testing.T) {
 		step, _ := p.Next(f.scope)
 		return step
 	}
-	f, untouched := prepare(), prepare()
+	f := prepare()
+	untouched := prepare()
 	clone := f.Clone()
 	predicted := next(f, &clone)
 	want(t, "the planner is unchanged", reflect.DeepEqual(f.Planner, untouched.Planner), true)

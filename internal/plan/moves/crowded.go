@@ -67,7 +67,8 @@ func (p *Planner) settledShares() (perWeight float64, total int) {
 	weight := 0
 	for _, n := range p.nodes {
 		if n.open() {
-			total, weight = total+p.settled(n), weight+int(n.weight)
+			total = total + p.settled(n)
+			weight = weight + int(n.weight)
 		}
 	}
 	return float64(total) / float64(max(1, weight)), total

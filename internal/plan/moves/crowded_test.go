@@ -220,7 +220,8 @@ func TestSleepersStayWhileTheTableCanGrow(t *testing.T) {
 
 func TestGrowingTableDelaysNoDrain(t *testing.T) {
 	f := fleetWith(t, layout{times(600, 1), {10}, {}})
-	f.Nodes[0].Outlier, f.Nodes[1].Draining = true, true
+	f.Nodes[0].Outlier = true
+	f.Nodes[1].Draining = true
 	f.oneStep()
 	f.wantLoads("after a step", 600, 0, 10)
 }

@@ -49,5 +49,5 @@ func (p *Planner) DelaysDrain(id core.NodeID) bool {
 	if n == nil || !hasSuccessor {
 		return false
 	}
-	return n.load > n.pinned || p.pool.Settings.WhenIdle && n.groups > n.pins
+	return n.load > n.pinned || (p.pool.Settings.WhenIdle && n.groups > n.pins)
 }

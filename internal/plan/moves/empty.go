@@ -113,7 +113,8 @@ func (p *Planner) refill(empty []int) {
 	var slots, weight int64
 	for _, n := range p.nodes {
 		if n.open() {
-			slots, weight = slots+int64(empty[n.ref]), weight+int64(n.weight)
+			slots = slots + int64(empty[n.ref])
+			weight = weight + int64(n.weight)
 		}
 	}
 	deficit := func(n *node) int { return int(slots*int64(n.weight)/weight) - empty[n.ref] }

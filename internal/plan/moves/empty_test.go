@@ -12,7 +12,8 @@ import (
 func TestFullNodeOfAnEmptyTCPPoolGetsNoGroups(t *testing.T) {
 	for raw, want := range map[bool]bool{true: false, false: true} {
 		f := newFleet(t, 1, 3)
-		f.Raw, f.Nodes[0].Memory = raw, 0.8
+		f.Raw = raw
+		f.Nodes[0].Memory = 0.8
 		if f.run(time.Second); f.shareOfNewKeys(0) > 0 != want {
 			t.Errorf("raw %v: the full node gets %.2f of new keys, want a share above 0 = %t", raw, f.shareOfNewKeys(0), want)
 		}
@@ -36,12 +37,14 @@ func TestEmptySlotsReturnAfterAShortFailure(t *testing.T) {
 }
 
 func TestFullNodeKeepsGroupsThatTheCensusReportsLate(t *testing.T) {
-	counted, f := newFleet(t, 1, 2, times(20, 1)...), newFleet(t, 1, 2)
+	counted := newFleet(t, 1, 2, times(20, 1)...)
+	f := newFleet(t, 1, 2)
 	late, began := counted.groups, counted.owners()
 	f.Raw = true
 	f.Nodes[0] = Node{Unhealthy: core.UnhealthyInGrace, Impaired: true}
 	f.run(time.Second)
-	f.groups, f.Nodes[0].Unhealthy = late, core.UnhealthyServing
+	f.groups = late
+	f.Nodes[0].Unhealthy = core.UnhealthyServing
 	f.run(2 * time.Second)
 	f.wantOwners("after the census", began)
 	if got := f.shareOfNewKeys(0); got > 0.01 {
@@ -65,7 +68,8 @@ func TestNewGroupsOfAFullNodeSpreadOverTheHealthyOnes(t *testing.T) {
 	f := newFleet(t, 1, 4)
 	f.Settings.WhenIdle = true
 	impaired := f.slotsOf(1)
-	f.Nodes[0].Outlier, f.Nodes[1].Impaired = true, true
+	f.Nodes[0].Outlier = true
+	f.Nodes[1].Impaired = true
 	f.oneStep()
 	want(t, "slots of the impaired node", f.slotsOf(1), impaired)
 	if a, b := f.slotsOf(2), f.slotsOf(3); min(a, b) < 1400 {
@@ -138,7 +142,8 @@ func TestDrainedNodeGetsItsShareOfEmptySlotsOnceItIsSteady(t *testing.T) {
 		for range 64 {
 			f.add(1, 1)
 		}
-		f.Nodes[0].Draining, f.Settings.WhenRequired = false, true
+		f.Nodes[0].Draining = false
+		f.Settings.WhenRequired = true
 		f.oneStep()
 		want(t, "slots before the node is steady", f.slotsOf(0), 0)
 		f.wait(steadyAfter)
@@ -168,7 +173,8 @@ func TestLentSlotThatAGroupHasUsedStaysWithItsNode(t *testing.T) {
 	k := f.added[0]
 	f.Nodes[0].Outlier = true
 	f.oneStep()
-	f.groups[k], f.Nodes[0].Outlier = 10, false
+	f.groups[k] = 10
+	f.Nodes[0].Outlier = false
 	f.oneStep()
 	f.disconnect(k)
 	f.wait(f.Settings.Remember)
@@ -191,9 +197,12 @@ func TestNodeThatIsInNoRowStillGetsEmptySlots(t *testing.T) {
 
 func TestPoolWithoutGroupsTakesNoKeysFromAFullNodeForARefill(t *testing.T) {
 	f := fleetWith(t, layout{{}, {}, {}})
-	f.Raw, f.Nodes[0].Draining = true, true
+	f.Raw = true
+	f.Nodes[0].Draining = true
 	f.oneStep()
-	f.Raw, f.Nodes[0].Draining, f.Nodes[1].Outlier = false, false, true
+	f.Raw = false
+	f.Nodes[0].Draining = false
+	f.Nodes[1].Outlier = true
 	before := f.slotsOf(1)
 	f.wait(steadyAfter)
 	f.oneStep()

@@ -19,7 +19,8 @@ import (
 // table itself, the step records the successors of dead and closed nodes as owners, so that the
 // groups later return in steps. A successor that is absent itself is recorded once it is back.
 func (p *Planner) Keep(next *core.Table) Step {
-	step, t := Step{Slots: map[uint32]core.NodeRef{}, Keys: map[core.KeyHash]core.NodeRef{}}, p.pool.Table
+	step := Step{Slots: map[uint32]core.NodeRef{}, Keys: map[core.KeyHash]core.NodeRef{}}
+	t := p.pool.Table
 	if next.Hash != t.Hash {
 		return step
 	}

@@ -32,7 +32,8 @@ type fleet struct {
 func newFleet(t testing.TB, seed uint64, nodes int, sizes ...int) *fleet {
 	f := &fleet{t: t, now: mono.Time(time.Hour), groups: map[core.KeyHash]int{}, moves: map[core.KeyHash]int{}, scope: Scope{Relieve: true},
 		in: place.Input{Pool: "fleet", Hash: place.HashFor("test"), Policy: core.Policy{Homes: 1, Owner: core.Available}}}
-	f.Settings, f.Dead = core.MoveSettings{Rate: 500, PerMinute: 25, Remember: time.Hour}, &core.Liveness{Dead: []uint64{0}}
+	f.Settings = core.MoveSettings{Rate: 500, PerMinute: 25, Remember: time.Hour}
+	f.Dead = &core.Liveness{Dead: []uint64{0}}
 	rnd := rand.New(rand.NewPCG(seed, 17))
 	for _, size := range sizes {
 		f.groups[core.KeyHash(rnd.Uint64())] = size
@@ -80,7 +81,8 @@ func (f *fleet) apply(t *core.Table, s Step) {
 }
 
 func (f *fleet) count() {
-	f.Census.Slots, f.Census.Keys = make([]uint32, min(f.Table.Slots(), core.MaxCensusSlots)), map[core.KeyHash]uint32{}
+	f.Census.Slots = make([]uint32, min(f.Table.Slots(), core.MaxCensusSlots))
+	f.Census.Keys = map[core.KeyHash]uint32{}
 	var ranges core.KeyRangeSet
 	for k, size := range f.groups {
 		if size == 0 {
@@ -185,7 +187,8 @@ func (f *fleet) sleepAtOnce(n core.KeyHash) {
 
 // setDraining starts or ends a drain. Like control, it closes the node once the planner allows that.
 func (f *fleet) setDraining(node int, draining bool) {
-	f.Nodes[node].Draining, f.in.Nodes[node].Holds = draining, nil
+	f.Nodes[node].Draining = draining
+	f.in.Nodes[node].Holds = nil
 	if draining {
 		f.count()
 		for range 100 {
@@ -217,7 +220,8 @@ func (f *fleet) restart() {
 
 // shareOfNewKeys returns the fraction of random keys that go to a node.
 func (f *fleet) shareOfNewKeys(node core.NodeRef) float64 {
-	rnd, n := rand.New(rand.NewPCG(5, 5)), 0
+	rnd := rand.New(rand.NewPCG(5, 5))
+	n := 0
 	for range 6000 {
 		if f.Table.Owner(f.Dead, core.KeyHash(rnd.Uint64())) == node {
 			n++
@@ -309,7 +313,8 @@ func (f *fleet) disconnect(keys ...core.KeyHash) {
 // moveTo observes a step in which another leader has moved groups.
 func (f *fleet) moveTo(node int, keys ...core.KeyHash) {
 	f.count()
-	slots, large := map[uint32]core.NodeRef{}, map[core.KeyHash]core.NodeRef{}
+	slots := map[uint32]core.NodeRef{}
+	large := map[core.KeyHash]core.NodeRef{}
 	for _, k := range keys {
 		if f.groups[k] >= largeGroup {
 			large[k] = core.NodeRef(node)

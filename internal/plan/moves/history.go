@@ -26,7 +26,8 @@ func (p *Planner) observeRanges() {
 // noteUse records that ranges were in use at time at. It does not update ranges whose recorded use
 // is at or after unless.
 func (p *Planner) noteUse(ranges core.KeyRanges, at, unless mono.Time) {
-	known, i := len(p.seen), 0
+	known := len(p.seen)
+	i := 0
 	for _, r := range ranges {
 		for i < known && p.seen[i].index < r {
 			i++
@@ -72,8 +73,9 @@ func (p *Planner) rememberSlots() {
 				p.used = append(p.used, slot)
 			}
 			if !elsewhere[s.index] {
-				u.remembered, u.usedAt = true, max(u.usedAt, s.at)
-				u.hasSleeper = u.hasSleeper || fine && s.at < p.now
+				u.remembered = true
+				u.usedAt = max(u.usedAt, s.at)
+				u.hasSleeper = u.hasSleeper || (fine && s.at < p.now)
 			}
 		}
 	}
@@ -199,7 +201,8 @@ func (p *Planner) Restore(h History) {
 
 // restoreHomes gives the groups of d their home, unless they have one. slotBits is that of d's table.
 func (p *Planner) restoreHomes(d Displaced, slotBits uint8) {
-	at, home := p.byID[d.At], p.byID[d.Home]
+	at := p.byID[d.At]
+	home := p.byID[d.Home]
 	if at == nil || home == nil {
 		return
 	}
@@ -207,9 +210,11 @@ func (p *Planner) restoreHomes(d Displaced, slotBits uint8) {
 		if u == nil || u.home != nil {
 			return
 		}
-		stillThere := u.owner == at || u.occupied() && p.listedOwner(u) == at
+		stillThere := u.owner == at || (u.occupied() && p.listedOwner(u) == at)
 		if stillThere {
-			u.home, home.displacedAt, p.displacedAt = home, p.now, p.now
+			u.home = home
+			home.displacedAt = p.now
+			p.displacedAt = p.now
 		}
 	}
 	for _, theirs := range d.Slots {

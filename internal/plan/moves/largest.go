@@ -27,7 +27,8 @@ func (p *Planner) Largest(n int) (groups []core.GroupLoad) {
 		top = slices.Insert(top, at, u)
 		top = top[:min(len(top), n)]
 	})
-	keys, split := map[*unit][]string{}, map[*unit]bool{}
+	keys := map[*unit][]string{}
+	split := map[*unit]bool{}
 	unitOf := func(k core.KeyHash) *unit { return cmp.Or(p.keys[k], p.slots[p.pool.Table.SlotOf(k)]) }
 	for k, name := range p.pool.Census.Names {
 		if u := unitOf(k); name != "" {

@@ -43,10 +43,10 @@ func (p *Planner) observeMemory(n *node) {
 	cost := (n.Memory + n.expected) / float64(max(1, n.load))
 	cheaper := n.Memory > 0 && cost < n.cost
 	becomesFull := n.Memory >= fullFrom && !n.short
-	if cheaper || becomesFull && n.load > 0 {
+	if cheaper || (becomesFull && n.load > 0) {
 		n.cost = cost
 	}
-	n.short = n.Memory >= fullFrom || n.short && n.Memory >= fullUntil
+	n.short = n.Memory >= fullFrom || (n.short && n.Memory >= fullUntil)
 }
 
 func (p *Planner) relieve(from *node) {
@@ -59,7 +59,7 @@ func (p *Planner) relieve(from *node) {
 		}
 		u := from.units[i]
 		justShed := u.shed && p.inCooldown(u)
-		spared := justShed || u.hasSleeper && spareSleepers
+		spared := justShed || (u.hasSleeper && spareSleepers)
 		if spared && !urgent {
 			i++
 			continue

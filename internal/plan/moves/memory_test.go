@@ -30,7 +30,7 @@ func TestMemoryPressureMovesGroupsAndDivertsNewOnes(t *testing.T) {
 				return []float64{c.own, c.others}[min(node, 1)] * (0.5 + 0.5*float64(conns)/float64(at[node]))
 			}
 			f.run(time.Minute)
-			if got := f.Nodes[0].Memory; c.below == 0 && len(f.moves) > 0 || c.below > 0 && (got > c.below || got < 0.79) || f.newGroups(0) > 0 != c.getsNewGroup {
+			if got := f.Nodes[0].Memory; (c.below == 0 && len(f.moves) > 0) || (c.below > 0 && (got > c.below || got < 0.79)) || f.newGroups(0) > 0 != c.getsNewGroup {
 				t.Errorf("%d groups moved, node 0 uses %.3f of its memory and gets %.2f of new groups; want 0.79 to %v (no moves if that is 0), and new groups = %t",
 					len(f.moves), got, f.newGroups(0), c.below, c.getsNewGroup)
 			}
@@ -102,7 +102,8 @@ func TestSheddingKeepsTheRateAndEndsWithItsReason(t *testing.T) {
 func TestOnlyUrgentSheddingExceedsTheLimitPerMinute(t *testing.T) {
 	for memory, moved := range map[float64]int{0.94: 1000, 0.96: 1700} {
 		f := fleetWith(t, layout{times(200, 50), {}})
-		f.Settings.PerMinute, f.Nodes[0].Memory = 1, memory
+		f.Settings.PerMinute = 1
+		f.Nodes[0].Memory = memory
 		f.run(5 * time.Second)
 		f.wantLoads(fmt.Sprint("memory ", memory), 10_000-moved, moved)
 	}
@@ -185,7 +186,8 @@ func TestNodeThatFewConnectionsFilledIsNotFilledAgain(t *testing.T) {
 func TestScopeWithoutRelieveNeitherShedsNorReturns(t *testing.T) {
 	f := fleetWith(t, layout{{10}, {20}})
 	f.displaceTo(1, f.added[0])
-	f.scope.Relieve, f.Nodes[1].Memory = false, 0.9
+	f.scope.Relieve = false
+	f.Nodes[1].Memory = 0.9
 	f.oneStep()
 	f.wantLoads("after a step", 0, 30)
 }

@@ -85,7 +85,8 @@ func (p *Planner) Observe(now mono.Time, pool Pool) {
 
 func (p *Planner) observe(now mono.Time, pool Pool) {
 	last := p.pool.Table
-	p.now, p.pool = now, pool
+	p.now = now
+	p.pool = pool
 	p.observeNodes()
 	p.followTable(last)
 	p.observeRanges()

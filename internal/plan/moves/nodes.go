@@ -70,7 +70,8 @@ func (p *Planner) steady(n *node) bool { return p.now.Sub(n.healthyAt) >= steady
 
 func (p *Planner) observeNodes() {
 	known := p.byID
-	p.nodes, p.byID = p.nodes[:0], make(map[core.NodeID]*node, len(known))
+	p.nodes = p.nodes[:0]
+	p.byID = make(map[core.NodeID]*node, len(known))
 	for i, r := range p.pool.Table.Roster {
 		n, found := known[r.ID]
 		if !found {
@@ -81,17 +82,21 @@ func (p *Planner) observeNodes() {
 		if !found && n.arrived {
 			p.rollout.joinedAt = p.now
 		}
-		p.nodes, p.byID[r.ID] = append(p.nodes, n), n
+		p.nodes = append(p.nodes, n)
+		p.byID[r.ID] = n
 	}
 }
 
 func (p *Planner) observeNode(n *node) {
-	listed, state := &p.pool.Table.Roster[n.ref], p.pool.Nodes[n.ref]
+	listed := &p.pool.Table.Roster[n.ref]
+	state := p.pool.Nodes[n.ref]
 	if n.Unhealthy == "" && state.Unhealthy != "" {
 		n.failedAt = p.now
 	}
-	wasStaying, oldWeight := n.staying(), n.weight
-	n.Node, n.weight = state, listed.Weight
+	wasStaying := n.staying()
+	oldWeight := n.weight
+	n.Node = state
+	n.weight = listed.Weight
 	n.serves = listed.IsOpen() && !p.pool.Dead.IsDead(n.ref)
 	if !n.healthy() {
 		n.healthyAt = p.now

@@ -8,7 +8,8 @@ import (
 
 func TestStatusShowsTheLoadAndShareOfEachNode(t *testing.T) {
 	f := fleetWith(t, layout{{10, 10}, {500}, {30}, {40}, {}, {}})
-	f.Nodes[2].Draining, f.Nodes[3].Unhealthy = true, core.UnhealthyServing
+	f.Nodes[2].Draining = true
+	f.Nodes[3].Unhealthy = core.UnhealthyServing
 	f.Census.Nodes = map[core.NodeID]int{"n0004": 3}
 	f.setWeight(4, 0)
 	f.setWeight(5, 0)

@@ -12,9 +12,15 @@ import (
 func (p *Planner) assignUnits() {
 	p.total = 0
 	for _, n := range p.nodes {
-		n.units, n.sleepers = n.units[:0], n.sleepers[:0]
+		n.units = n.units[:0]
+		n.sleepers = n.sleepers[:0]
 		n.mixed = 0
-		n.load, n.pinned, n.groups, n.pins, n.displaced, n.returning = 0, 0, 0, 0, 0, 0
+		n.load = 0
+		n.pinned = 0
+		n.groups = 0
+		n.pins = 0
+		n.displaced = 0
+		n.returning = 0
 	}
 	returned := false
 	p.eachOccupied(p.pool.Dead, func(u *unit, n *node) {
@@ -114,7 +120,7 @@ func (p *Planner) HasGroups(t *core.Table, id core.NodeID) bool {
 	}
 	p.eachOccupied(p.pool.Dead, func(u *unit, _ *node) {
 		owner := p.ownerIn(t, p.pool.Dead, u)
-		found = found || owner != core.NoNode && t.Roster[owner].ID == id
+		found = found || (owner != core.NoNode && t.Roster[owner].ID == id)
 	})
 	return found
 }

@@ -33,7 +33,8 @@ func TestStepsWaitForEarlierOnes(t *testing.T) {
 
 func TestHugeGroupMovesOnlyToANodeThatReceivesNothingElse(t *testing.T) {
 	f := fleetWith(t, layout{{10}, {600}, {}})
-	f.Nodes[0].Draining, f.Nodes[1].Draining = true, true
+	f.Nodes[0].Draining = true
+	f.Nodes[1].Draining = true
 	f.oneStep()
 	f.wantLoads("first step", 0, 600, 10)
 	f.oneStep()

@@ -99,7 +99,7 @@ func (p *Planner) bestUnit(from, to *node) int {
 	starved := float64(to.load) < to.share/2
 	for _, withSleeper := range [...]bool{false, true} {
 		movable := func(u *unit) bool {
-			mayMoveAgain := !p.inCooldown(u) || starved && !u.shed
+			mayMoveAgain := !p.inCooldown(u) || (starved && !u.shed)
 			return u.hasSleeper == withSleeper && mayMoveAgain
 		}
 		for i := within - 1; i >= 0; i-- {

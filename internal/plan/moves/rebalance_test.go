@@ -139,7 +139,8 @@ func TestPeriodicRebalanceNeedsAClearDeviationInACalmPool(t *testing.T) {
 
 func TestYoungProcessRebalancesOnlyForAReason(t *testing.T) {
 	f := fleetWith(t, layout{times(10, 50), {}})
-	f.Planner, f.now = Planner{}, mono.Time(time.Second)
+	f.Planner = Planner{}
+	f.now = mono.Time(time.Second)
 	f.wait(steadyAfter)
 	want(t, "Arrived", f.Arrived(), false)
 	want(t, "Uneven", f.Uneven(), true)

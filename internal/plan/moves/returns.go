@@ -29,7 +29,9 @@ const (
 func (p *Planner) noteHome(u *unit, from, to *node, cause Cause) {
 	switch {
 	case cause.forced() && u.home == nil:
-		u.home, from.displacedAt, p.displacedAt = from, p.now, p.now
+		u.home = from
+		from.displacedAt = p.now
+		p.displacedAt = p.now
 	// If to is not open, the group did not move: we are observing the old table again while the
 	// store commits the new one.
 	case !cause.forced() && to.open():

@@ -161,7 +161,9 @@ func TestNodeOfADiscardedTableGetsNothingBack(t *testing.T) {
 
 		// The table of the other side of a partition lacks the node, or has another in its place.
 		f.in.Nodes[2].ID = "other"
-		f.Table, f.in.Nodes, f.Nodes = nil, f.in.Nodes[:nodes], f.Nodes[:nodes]
+		f.Table = nil
+		f.in.Nodes = f.in.Nodes[:nodes]
+		f.Nodes = f.Nodes[:nodes]
 		f.join(0)
 		adopted := f.Table
 		f.oneStep()

@@ -15,7 +15,8 @@ func (p *Planner) setShares() {
 		switch {
 		case n.open():
 			open = append(open, n)
-			conns, weight = conns+float64(n.load), weight+float64(n.weight)
+			conns = conns + float64(n.load)
+			weight = weight + float64(n.weight)
 		case n.Draining:
 			conns += float64(n.load)
 		default:
@@ -25,7 +26,8 @@ func (p *Planner) setShares() {
 	slices.SortStableFunc(open, func(a, b *node) int { return cmp.Compare(b.least()/float64(b.weight), a.least()/float64(a.weight)) })
 	for _, n := range open {
 		n.share = max(n.least(), conns*float64(n.weight)/weight)
-		conns, weight = conns-n.share, weight-float64(n.weight)
+		conns = conns - n.share
+		weight = weight - float64(n.weight)
 	}
 }
 

@@ -81,7 +81,8 @@ func TestPoolIsObservedWhileTimeAloneMayCauseAMove(t *testing.T) {
 			f.Nodes[0].Unhealthy = ""
 		}, false},
 		"memory reserved": {func(f *fleet) {
-			f.Nodes[0].Memory, f.Nodes[2].Memory = 0.5, 0.1
+			f.Nodes[0].Memory = 0.5
+			f.Nodes[2].Memory = 0.1
 			f.rebalance()
 		}, false},
 	} {

@@ -29,9 +29,11 @@ func TestSleepingGroupsStayThroughJoinsAndLackOfMemory(t *testing.T) {
 
 func TestWhenIdleMovesOnlyIdleKeys(t *testing.T) {
 	f := newFleet(t, 1, 3, times(300, 4)...)
-	f.Settings.WhenIdle, f.Settings.Remember = true, 30*time.Second
+	f.Settings.WhenIdle = true
+	f.Settings.Remember = 30 * time.Second
 	began := f.owners()
-	f.Nodes[0].Draining, f.Nodes[1].Memory = true, 0.97
+	f.Nodes[0].Draining = true
+	f.Nodes[1].Memory = 0.97
 	f.join(1)
 	f.run(time.Minute)
 	f.wantOwners("in use", began)

@@ -67,7 +67,8 @@ func (p *Planner) observeCount(u *unit, conns uint32, certain bool) {
 	}
 	p.reconnecting = p.reconnecting || u.size != int(conns)
 	if !u.occupied() {
-		u.owner, u.home = nil, nil
+		u.owner = nil
+		u.home = nil
 	}
 }
 
@@ -75,14 +76,18 @@ func (p *Planner) observeCount(u *unit, conns uint32, certain bool) {
 func (p *Planner) followTable(last *core.Table) {
 	t := p.pool.Table
 	if last == nil || last.Hash != t.Hash {
-		p.slots, p.used, p.keys, p.seen = make([]*unit, t.Slots()), nil, map[core.KeyHash]*unit{}, nil
+		p.slots = make([]*unit, t.Slots())
+		p.used = nil
+		p.keys = map[core.KeyHash]*unit{}
+		p.seen = nil
 		return
 	}
 	if last.SlotBits == t.SlotBits {
 		return
 	}
 	old := p.slots
-	p.slots, p.used = make([]*unit, t.Slots()), nil
+	p.slots = make([]*unit, t.Slots())
+	p.used = nil
 	inUse := slices.Clone(p.slotCounts())
 	for _, s := range p.seen {
 		for slot, end := s.index.Slots(t.SlotBits); slot < end; slot++ {
@@ -92,7 +97,7 @@ func (p *Planner) followTable(last *core.Table) {
 	for slot := range uint32(t.Slots()) {
 		first, _ := rescale(slot, t.SlotBits, last.SlotBits)
 		was := old[first]
-		if was == nil || was.lender == nil && inUse[slot] == 0 {
+		if was == nil || (was.lender == nil && inUse[slot] == 0) {
 			continue
 		}
 		p.slots[slot] = &unit{owner: was.owner, home: was.home, lender: was.lender, shed: was.shed, cooldownUntil: was.cooldownUntil}
@@ -122,8 +127,10 @@ func (p *Planner) observeSizes() {
 	apart, large := p.observeKeys(counts)
 	p.rememberSlots()
 	for _, slot := range p.used {
-		u, conns := p.slots[slot], counts[slot]
-		u.slot, u.large = slot, large[slot]
+		u := p.slots[slot]
+		conns := counts[slot]
+		u.slot = slot
+		u.large = large[slot]
 		p.observeCount(u, conns-min(conns, apart[slot]), conns > 0 || p.pool.Settings.WhenIdle)
 		if u.occupied() {
 			u.lender = nil
@@ -164,8 +171,10 @@ func (p *Planner) addKeys() {
 // observeKeys updates the groups that are separate units. It returns their connection counts by
 // slot, and the slots that contain such a group without an exception.
 func (p *Planner) observeKeys(counts []uint32) (apart map[uint32]uint32, large map[uint32]bool) {
-	t, census := p.pool.Table, &p.pool.Census
-	apart, large = map[uint32]uint32{}, map[uint32]bool{}
+	t := p.pool.Table
+	census := &p.pool.Census
+	apart = map[uint32]uint32{}
+	large = map[uint32]bool{}
 	for k, u := range p.keys {
 		ex := t.Exception(k)
 		shrunk := ex == nil && counts[u.slot] > 0 // applies if the census does not list the key
@@ -176,9 +185,10 @@ func (p *Planner) observeKeys(counts []uint32) (apart map[uint32]uint32, large m
 			delete(p.keys, k)
 			continue
 		}
-		u.name, u.lastSize = cmp.Or(census.Names[k], u.name), cmp.Or(u.size, u.lastSize)
+		u.name = cmp.Or(census.Names[k], u.name)
+		u.lastSize = cmp.Or(u.size, u.lastSize)
 		apart[u.slot] += census.Keys[k]
-		large[u.slot] = large[u.slot] || ex == nil && u.size > 0
+		large[u.slot] = large[u.slot] || (ex == nil && u.size > 0)
 	}
 	return apart, large
 }

@@ -56,7 +56,8 @@ func TestConnectionsCountWhileTheirClientsMayReconnect(t *testing.T) {
 		want(t, "Loads later", f.Loads(), []core.NodeLoad{{ID: "n0000", Groups: 1}})
 
 		f = fleetWith(t, layout{{size}})
-		f.Settings.WhenIdle, f.groups[f.added[0]] = true, 0
+		f.Settings.WhenIdle = true
+		f.groups[f.added[0]] = 0
 		f.count()
 		want(t, "connections with WhenIdle", f.Loads()[0].Connections, 0)
 	}
@@ -156,7 +157,8 @@ func TestMovedGroupsOfALargePoolOccupyNoSlots(t *testing.T) {
 func TestReconnectingGroupStaysDespiteAShortRemember(t *testing.T) {
 	for _, size := range []int{10, 150} {
 		f := fleetWith(t, layout{{size}, {}})
-		f.Settings.Remember, f.groups[f.added[0]] = time.Second, 0
+		f.Settings.Remember = time.Second
+		f.groups[f.added[0]] = 0
 		f.wait(2 * time.Second)
 		f.Nodes[0].Outlier = true
 		f.oneStep()

@@ -90,7 +90,7 @@ func (r *Record) Compare(now mono.Time, others *Others, unhealthy bool) {
 		s.counts = s.counts || s.last >= s.deadline(others) || r.flaps(now)
 	}
 	// A node that responds to some requests, but not to its checks, never has a long silence.
-	if s.counts || r.doubt == inDoubt && r.hasFailedFor(sessionGrace, others) {
+	if s.counts || (r.doubt == inDoubt && r.hasFailedFor(sessionGrace, others)) {
 		r.doubt = doubtResolved
 	}
 }

@@ -17,7 +17,8 @@ func TestEjectionsAndSuspicionsShareOneBudget(t *testing.T) {
 	if f.NoteEjection(); mayEject() {
 		t.Error("MayEject() = true after one of 4 nodes was ejected, want false")
 	}
-	f.nodes[2].Out, f.nodes[2].Ejected = true, true
+	f.nodes[2].Out = true
+	f.nodes[2].Ejected = true
 	if f.tick(); f.suspects() != 1 || mayEject() {
 		t.Errorf("beside an ejected node, %d are suspect, and MayEject() = %t; want 1 and false", f.suspects(), mayEject())
 	}
@@ -29,7 +30,8 @@ func TestEjectionsAndSuspicionsShareOneBudget(t *testing.T) {
 
 func TestEjectionsBesideDeadNodesSpareOnlyTheLastNode(t *testing.T) {
 	for usable, want := range map[int]int{9: 3, 4: 3, 3: 2, 2: 1, 1: 1} {
-		p, ejected := &Pool{budget: budget{all: 9, usable: usable}}, 0
+		p := &Pool{budget: budget{all: 9, usable: usable}}
+		ejected := 0
 		for ; ejected < 9 && p.MayEject(new(Node), 0); ejected++ {
 			p.NoteEjection()
 		}

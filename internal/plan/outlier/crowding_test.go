@@ -51,7 +51,9 @@ func TestNoNodeRestsWhileTheOthersCannotKeepUp(t *testing.T) {
 		f.Limited = c.limited
 		f.failFirst(2, c.inFlight, c.took)
 		n := f.nodes[0]
-		rests, needed, mayEject := n.Share() == 0, f.Needs(n, f.now), f.MayEject(n, f.now)
+		rests := n.Share() == 0
+		needed := f.Needs(n, f.now)
+		mayEject := f.MayEject(n, f.now)
 		if rests == c.crowded || needed != c.crowded || mayEject == c.crowded {
 			t.Errorf("%s: the node rests: %t, Needs() = %t, MayEject() = %t; want crowded: %t", name, rests, needed, mayEject, c.crowded)
 		}
@@ -69,7 +71,8 @@ func TestSlowResponsesWithoutQueuesDoNotCrowdThePool(t *testing.T) {
 		"some quick responses":     {slowNodes: 2, slowInRow: 7},
 		"a node has just returned": {slowNodes: 1, slowInRow: 8, wasCrowded: true, crowded: true},
 	} {
-		p, both := &Pool{crowding: crowding{steps: usualSteps, crowded: c.wasCrowded}}, []*Node{{}, {}}
+		p := &Pool{crowding: crowding{steps: usualSteps, crowded: c.wasCrowded}}
+		both := []*Node{{}, {}}
 		for _, n := range both[:c.slowNodes] {
 			n.inFlight = 10
 			for _, lag := range append([]float32{3, delayedLag}, slices.Repeat([]float32{3}, c.slowInRow)...) {
@@ -84,7 +87,8 @@ func TestSlowResponsesWithoutQueuesDoNotCrowdThePool(t *testing.T) {
 
 func TestCrowdedPoolDoesNotTryANodeThatTimesOut(t *testing.T) {
 	const now = mono.Time(time.Hour)
-	p, n := &Pool{crowding: crowding{crowded: true}}, new(Node)
+	p := &Pool{crowding: crowding{crowded: true}}
+	n := new(Node)
 	for errors := range 20 {
 		if got, want := p.Needs(n, now.Add(time.Minute)), errors < 5; got != want {
 			t.Errorf("Needs() = %t after %d timeouts in a row, want %t", got, errors, want)
@@ -95,7 +99,8 @@ func TestCrowdedPoolDoesNotTryANodeThatTimesOut(t *testing.T) {
 
 func TestCrowdedPoolOnlyTriesANodeThatFailsEverything(t *testing.T) {
 	const began = mono.Time(time.Hour)
-	p, n := &Pool{crowding: crowding{crowded: true}}, new(Node)
+	p := &Pool{crowding: crowding{crowded: true}}
+	n := new(Node)
 	for errors := range 12 {
 		if !p.Needs(n, began) {
 			t.Fatalf("Needs() = false after %d errors in a row, want true", errors)

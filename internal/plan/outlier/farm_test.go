@@ -84,9 +84,13 @@ func (f *farm) tick() {
 }
 
 func (f *farm) send(key int, respond behavior) {
-	tag, hash, home := keyload.Tag(0), f.rnd.Uint32(), f.rnd.IntN(nodes)
+	tag := keyload.Tag(0)
+	hash := f.rnd.Uint32()
+	home := f.rnd.IntN(nodes)
 	if f.tags != nil {
-		tag, hash, home = f.tags[key], uint32(f.tags[key]), key%nodes
+		tag = f.tags[key]
+		hash = uint32(f.tags[key])
+		home = key % nodes
 	}
 	node := home
 	for i := range nodes - 1 {

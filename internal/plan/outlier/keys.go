@@ -57,7 +57,7 @@ func (m *keyMemory) get(tag keyload.Tag) keyFacts {
 // put stores the facts about a key. Only a success makes room, so that an outage does not erase which keys were served.
 func (m *keyMemory) put(tag keyload.Tag, key keyFacts) {
 	limit := max(m.limit, minKeys)
-	if m.current == nil || len(m.current) >= limit && key.successes > 0 {
+	if m.current == nil || (len(m.current) >= limit && key.successes > 0) {
 		m.previous = m.current
 		m.current = map[keyload.Tag]keyFacts{}
 	}

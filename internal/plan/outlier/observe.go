@@ -60,7 +60,7 @@ func (p *Pool) Collect(n *Node, live *core.Live, now mono.Time) {
 		n.failedKeys = 0
 		n.sources = 0
 	}
-	if responds || n.sentAt != nil && n.inFlight == 0 {
+	if responds || (n.sentAt != nil && n.inFlight == 0) {
 		for i := range live.Samples.Sent {
 			live.Samples.Sent[i].Store(0)
 		}
@@ -170,7 +170,9 @@ func (p *Pool) observeSuccess(n *Node, s core.Sample, key *keyFacts, now mono.Ti
 
 // observeTime counts a response, or a request that has none yet, and reports whether it is slow.
 func (p *Pool) observeTime(n *Node, s core.Sample, key *keyFacts, now mono.Time) (isSlow bool) {
-	level, responded, warm := levelOf(s.Took), s.Result == core.Succeeded, key.servedBy&n.bit != 0
+	level := levelOf(s.Took)
+	responded := s.Result == core.Succeeded
+	warm := key.servedBy&n.bit != 0
 	lag := p.lagOf(n, s.Result, level, key)
 	isSlow = lag > slowerBy
 	switch {

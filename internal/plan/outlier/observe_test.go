@@ -53,7 +53,9 @@ func TestWhichResponsesCountAsSlow(t *testing.T) {
 		result core.Result
 		took   time.Duration
 	}
-	good, late, pending := sample{took: quick}, sample{took: long}, sample{result: core.Pending, took: long}
+	good := sample{took: quick}
+	late := sample{took: long}
+	pending := sample{result: core.Pending, took: long}
 	for name, c := range map[string]struct {
 		key         keyload.Tag
 		samples     []sample

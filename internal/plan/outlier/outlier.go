@@ -257,7 +257,7 @@ func (p *Pool) beginRest(n *Node, now mono.Time) {
 // isSlow reports whether a node's trial or its score shows that it is slow.
 func (p *Pool) isSlow(n *Node) bool {
 	lasts := n.slowAt.Sub(n.scores[slow].began) >= slowFor
-	return n.slowTrial.provedSlow || lasts && p.standsOut(n, slow, minBad, minSlowSurprise)
+	return n.slowTrial.provedSlow || (lasts && p.standsOut(n, slow, minBad, minSlowSurprise))
 }
 
 func (n *Node) evidenceOfSlowness() string {

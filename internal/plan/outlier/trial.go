@@ -47,7 +47,7 @@ func (n *Node) noteUnanswered(s core.Sample, key *keyFacts, now mono.Time) {
 		n.keyTrials = &keyTrials{}
 	}
 	free := slices.IndexFunc(n.keyTrials[:], func(t keyTrial) bool { return now >= t.until })
-	if free < 0 || free > 0 && s.Result == core.Failed {
+	if free < 0 || (free > 0 && s.Result == core.Failed) {
 		return // errors of several keys eject the node, and more trials would convict it by chance
 	}
 	triedLately := slices.ContainsFunc(n.keyTrials[:], func(t keyTrial) bool { return now < t.until && t.key == s.Key })

@@ -198,7 +198,8 @@ func TestSlowTrialEndsWhenOneResultLeads(t *testing.T) {
 func TestSlowTrialEndsWhenTooManyNodesAreSuspect(t *testing.T) {
 	f := newFarm(1, 0)
 	f.nodes = f.nodes[:2]
-	working, hung := f.nodes[0], f.nodes[1]
+	working := f.nodes[0]
+	hung := f.nodes[1]
 	working.slowTrial.unexplained = 1<<6 - 1
 	f.tick()
 	before := working.Share()

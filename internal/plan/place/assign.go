@@ -12,16 +12,17 @@ import (
 // the slots that lost theirs. A node that was added while draining gets no slots until the drain
 // ends, because its keys would only pass on to other nodes.
 func (d *draft) rebalance(prev *core.Table) {
-	in := func(ref core.NodeRef) bool { return d.slots[ref] > 0 || !d.roster[ref].Closed && !d.settled[ref] }
+	in := func(ref core.NodeRef) bool { return d.slots[ref] > 0 || (!d.roster[ref].Closed && !d.settled[ref]) }
 	d.setLimits(in)
 	var needs []need
 	for i, n := range d.roster {
-		ref, before := core.NodeRef(i), uint32(0)
+		ref := core.NodeRef(i)
+		before := uint32(0)
 		if i < len(prev.Roster) {
 			before = prev.Roster[i].Weight
 		}
-		d.shrinks = d.shrinks || n.Weight > 0 && n.Weight < before
-		if !d.settled[ref] && (n.Weight > before && in(ref) || d.slots[ref] == 0) {
+		d.shrinks = d.shrinks || (n.Weight > 0 && n.Weight < before)
+		if !d.settled[ref] && ((n.Weight > before && in(ref)) || d.slots[ref] == 0) {
 			needs = append(needs, need{ref, d.fairShare[ref]})
 		}
 	}

@@ -207,7 +207,8 @@ func (ws *Workspace) decodeRows(t *core.Table, refs, guesses []byte, asPacked bo
 	} else if err := ws.inflate.(flate.Resetter).Reset(rest, nil); err != nil {
 		return err
 	}
-	g, checker := newGuesser(t, ws.Ranks), newRowChecker(t)
+	g := newGuesser(t, ws.Ranks)
+	checker := newRowChecker(t)
 	explicitRefs := bitReader{b: refs}
 	places := make([]byte, core.PageSlots*g.rowLen)
 	var p packer
@@ -233,7 +234,8 @@ func (ws *Workspace) decodeRows(t *core.Table, refs, guesses []byte, asPacked bo
 				}
 				s = at / g.rowLen
 			}
-			slot, parent := first+uint32(s), &rows[splitFrom(uint32(s))]
+			slot := first + uint32(s)
+			parent := &rows[splitFrom(uint32(s))]
 			if s == 0 && slot > 0 {
 				parent = earlierRow(splitFrom(slot)) // on an earlier page
 			}

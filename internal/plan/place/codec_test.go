@@ -37,7 +37,8 @@ func compareTables(a, b *core.Table) error {
 	if len(x.Pages) != len(y.Pages) {
 		return fmt.Errorf("got %d pages, want %d", len(x.Pages), len(y.Pages))
 	}
-	x.Pages, y.Pages = nil, nil
+	x.Pages = nil
+	y.Pages = nil
 	if !reflect.DeepEqual(x, y) {
 		return fmt.Errorf("got %#v\nwant %#v", x, y)
 	}
@@ -64,7 +65,8 @@ func buildNext(t testing.TB, prev *core.Table, ns []core.Node) *core.Table {
 // weights, drains, pins and other exceptions. visit receives each table with its predecessor, and returns
 // the table to continue from.
 func histories(t *testing.T, visit func(prev, next *core.Table) *core.Table) {
-	histories, steps := 6, 10
+	histories := 6
+	steps := 10
 	if testing.Short() {
 		histories = 2
 	}

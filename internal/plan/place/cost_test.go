@@ -91,7 +91,8 @@ func TestNewNodeSortsFewOfTheSlotsWithoutAHome(t *testing.T) {
 		d.rows[slot] = emptyRow()
 		d.homeless = append(d.homeless, uint32(slot))
 	}
-	few, all := d.slotsFor(0, needed, false, nil), d.slotsFor(0, len(d.rows), false, nil)
+	few := d.slotsFor(0, needed, false, nil)
+	all := d.slotsFor(0, len(d.rows), false, nil)
 	if len(few) > 4*needed || !slices.Equal(few[:needed], all[:needed]) {
 		t.Errorf("slotsFor returns %d of %d slots, want at most %d that begin with the best %d", len(few), len(all), 4*needed, needed)
 	}

@@ -70,7 +70,7 @@ func exceptionsDiffer(old, next *core.Table) (gone []core.KeyHash, added []core.
 	a, b := exceptionsOf(old), exceptionsOf(next)
 	for len(a) > 0 || len(b) > 0 {
 		switch {
-		case len(b) == 0 || len(a) > 0 && a[0].Key < b[0].Key:
+		case len(b) == 0 || (len(a) > 0 && a[0].Key < b[0].Key):
 			gone = append(gone, a[0].Key)
 			a = a[1:]
 		case len(a) == 0 || b[0].Key < a[0].Key:

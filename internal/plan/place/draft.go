@@ -57,7 +57,8 @@ func emptyRow() core.Row {
 func (ws *Workspace) newDraft(t *core.Table) *draft {
 	n := len(t.Roster)
 	if len(ws.rows) != t.Slots() {
-		ws.rows, ws.homes = make([]core.Row, t.Slots()), make([]core.NodeRef, t.Slots())
+		ws.rows = make([]core.Row, t.Slots())
+		ws.homes = make([]core.NodeRef, t.Slots())
 	}
 	homes := ws.homes
 	for slot := range homes {
@@ -184,7 +185,8 @@ func (d *draft) setHome(slot uint32, ref core.NodeRef) {
 // changeHome makes ref a slot's home. The previous home returns to its ranked position in the row,
 // unless keepsSecond is set.
 func (d *draft) changeHome(slot uint32, ref core.NodeRef) {
-	old, row := d.homes[slot], d.rows[slot]
+	old := d.homes[slot]
+	row := d.rows[slot]
 	d.setHome(slot, ref)
 	if old == core.NoNode {
 		d.rebuildRow(slot, &group{})
@@ -207,10 +209,13 @@ func (d *draft) changeHome(slot uint32, ref core.NodeRef) {
 // that still have a weight, in their old order. The nodes in reranked are inserted by rank, and the
 // best remaining nodes fill up the row.
 func (d *draft) rebuildRow(slot uint32, reranked *group) {
-	old, row, n := d.rows[slot], emptyRow(), 0
+	old := d.rows[slot]
+	row := emptyRow()
+	n := 0
 	home := d.homes[slot]
 	if home != core.NoNode {
-		row[0], n = home, 1
+		row[0] = home
+		n = 1
 	}
 	head := n
 	for _, ref := range old {
@@ -234,7 +239,8 @@ func (d *draft) rebuildRow(slot uint32, reranked *group) {
 		if i, hash = reranked.next(i, d.slotSeed(slot), &last); i == len(reranked.nodes) {
 			break
 		}
-		c, at := reranked.nodes[i], n
+		c := reranked.nodes[i]
+		at := n
 		if c.ref == home {
 			continue
 		}
@@ -246,7 +252,8 @@ func (d *draft) rebuildRow(slot uint32, reranked *group) {
 			n = min(n+1, core.RowLen)
 			copy(row[at+1:n], row[at:n])
 			copy(scores[at+1:n], scores[at:n])
-			row[at], scores[at] = c.ref, s
+			row[at] = c.ref
+			scores[at] = s
 		}
 	}
 	if n < core.RowLen && n < len(d.nodes) {

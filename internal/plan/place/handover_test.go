@@ -172,7 +172,8 @@ func draining(n core.Node) core.Node {
 func TestNewNodeStaysEmptyOnlyWhileItAwaitsAnInheritance(t *testing.T) {
 	n := nodeRange(0, 3)
 	type nodes = []core.Node
-	reserves, lists := &Handover{ReservesNew: true}, &Handover{Reserved: []core.NodeID{n[2].ID}}
+	reserves := &Handover{ReservesNew: true}
+	lists := &Handover{Reserved: []core.NodeID{n[2].ID}}
 	drained := nodes{draining(n[0]), draining(n[1]), n[2]}
 	for name, c := range map[string]struct {
 		before nodes
@@ -245,7 +246,8 @@ func TestOpenVacancyPostponesEveningOutUnlessAWeightShrinks(t *testing.T) {
 		borrowed[slot] = 1
 	}
 	uneven := Move(even, borrowed, nil)
-	lighter, heir := slices.Clone(n[1:]), nodeRange(4, 5)[0]
+	lighter := slices.Clone(n[1:])
+	heir := nodeRange(4, 5)[0]
 	lighter[0].Weight--
 	lighterHeir := heir
 	lighterHeir.Weight--

@@ -30,7 +30,8 @@ func ranked(t *core.Table, slot uint32) []core.NodeRef {
 
 // rowOf is a simple model of a row: the home, then the others by rank.
 func rowOf(t *core.Table, slot uint32) core.Row {
-	row, home := emptyRow(), t.Row(slot)[0]
+	row := emptyRow()
+	home := t.Row(slot)[0]
 	row[0] = home
 	others := slices.DeleteFunc(ranked(t, slot), func(r core.NodeRef) bool { return r == home })
 	copy(row[1:], others)
@@ -145,7 +146,8 @@ func TestStridesVisitEveryNodeOnce(t *testing.T) {
 }
 
 func TestRandomChangesKeepBuildInvariants(t *testing.T) {
-	histories, steps := 6, 25
+	histories := 6
+	steps := 25
 	for seed := range uint64(histories) {
 		rnd := rand.New(rand.NewPCG(seed, 5))
 		in := Input{Pool: "p", Hash: HashFor("history"), Policy: core.Policy{Homes: 3}}
@@ -206,7 +208,8 @@ func checkInvariants(prev, next *core.Table, in Input, rnd *rand.Rand) error {
 	for slot := range uint32(next.Slots()) {
 		held[next.Row(slot)[0]]++
 	}
-	live, sum := 0, 0
+	live := 0
+	sum := 0
 	for ref, n := range next.Roster {
 		if n.Weight > 0 {
 			live++
@@ -271,12 +274,16 @@ func checkInvariants(prev, next *core.Table, in Input, rnd *rand.Rand) error {
 		}
 		return t.Roster[ref].Weight
 	}
-	moved, orphans, came := 0, 0, map[core.NodeRef]int{}
-	lost, gained, removed := false, false, false
+	moved := 0
+	orphans := 0
+	came := map[core.NodeRef]int{}
+	lost := false
+	gained := false
+	removed := false
 	for ref := range next.Roster {
 		a, b := share(prev, core.NodeRef(ref)), next.Roster[ref].Weight
-		lost = lost || b < a && b > 0
-		removed = removed || b == 0 && a > 0
+		lost = lost || (b < a && b > 0)
+		removed = removed || (b == 0 && a > 0)
 		gained = gained || b > a
 	}
 	for slot := range uint32(next.Slots()) {

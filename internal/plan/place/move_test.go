@@ -19,7 +19,8 @@ func TestTableWithMovesCanBeSentAndRebuilt(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		slots, key := map[uint32]core.NodeRef{}, core.KeyHash(rnd.Uint64())
+		slots := map[uint32]core.NodeRef{}
+		key := core.KeyHash(rnd.Uint64())
 		for range 2000 {
 			slots[rnd.Uint32N(4096)] = 0
 		}

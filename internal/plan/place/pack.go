@@ -60,7 +60,9 @@ func (p *packer) add(rows []core.Row) {
 		}
 		e := &p.known[at]
 		if !e.used {
-			e.key, e.index, e.used = key, uint8(len(p.distinct)), true
+			e.key = key
+			e.index = uint8(len(p.distinct))
+			e.used = true
 			p.distinct = append(p.distinct, *r)
 		}
 		index[i] = e.index

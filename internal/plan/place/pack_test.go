@@ -47,7 +47,8 @@ func TestRankAllMatchesScan(t *testing.T) {
 			most := []int{1, 2, 1000, core.MaxWeight}[round/core.RowLen%4]
 			tb.Roster = append(tb.Roster, core.RosterNode{ID: n.ID, Weight: uint32(1 + rnd.IntN(most))})
 		}
-		k, rows := newRanking(tb), make([]core.Row, tb.Slots())
+		k := newRanking(tb)
+		rows := make([]core.Row, tb.Slots())
 		k.rankAll(0, rows)
 		for slot, got := range rows {
 			want := emptyRow()

@@ -156,7 +156,7 @@ func newRowChecker(t *core.Table) rowChecker {
 
 func (c *rowChecker) check(slot uint32, row *core.Row) error {
 	for i, ref := range row {
-		if i < c.nodes && (int(ref) >= len(c.live) || !c.live[ref] || slices.Contains(row[:i], ref)) || i >= c.nodes && ref != core.NoNode {
+		if (i < c.nodes && (int(ref) >= len(c.live) || !c.live[ref] || slices.Contains(row[:i], ref))) || (i >= c.nodes && ref != core.NoNode) {
 			return fmt.Errorf("row of slot %d: entry %d is invalid", slot, i)
 		}
 	}
@@ -270,7 +270,8 @@ func (e *encoder) rows(t *core.Table, first uint32) {
 	e.buf = slices.Grow(e.buf, pageBytes)[:n+pageBytes]
 	page := (*[pageBytes]byte)(e.buf[n:])
 	for i := range core.PageSlots {
-		r, b := t.Row(first+uint32(i)), page[16*i:16*i+16]
+		r := t.Row(first + uint32(i))
+		b := page[16*i : 16*i+16]
 		binary.BigEndian.PutUint64(b, uint64(r[0])<<48|uint64(r[1])<<32|uint64(r[2])<<16|uint64(r[3]))
 		binary.BigEndian.PutUint64(b[8:], uint64(r[4])<<48|uint64(r[5])<<32|uint64(r[6])<<16|uint64(r[7]))
 	}

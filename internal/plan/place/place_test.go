@@ -230,7 +230,8 @@ func TestAdditionTakesItsShareAndNoMore(t *testing.T) {
 	for _, n := range []int{1, 3, 10, 63} {
 		before := build(t, nil, input(many(n)))
 		after := build(t, before, input(many(n+1)))
-		got, share := moved(before, after), after.Slots()/(n+1)
+		got := moved(before, after)
+		share := after.Slots() / (n + 1)
 		name := core.NodeID(fmt.Sprintf("node-%d", n))
 		if took := held(after, 0)[name]; got != took || took != share {
 			t.Errorf("adding a node to %d moved %d slots, and it holds %d; want its share of %d for both", n, got, took, share)
@@ -251,7 +252,8 @@ func TestReturningNodeGetsItsSlotsBack(t *testing.T) {
 		before := build(t, nil, input(many(n)))
 		gone := build(t, before, input(many(n)[1:]))
 		back := build(t, gone, input(many(n)))
-		same, had := 0, held(before, 0)["node-0"]
+		same := 0
+		had := held(before, 0)["node-0"]
 		for slot := range uint32(back.Slots()) {
 			if before.Row(slot)[0] == 0 && back.Row(slot)[0] == 0 {
 				same++

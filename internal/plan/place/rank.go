@@ -77,7 +77,8 @@ func newGroup(nodes []candidate) group {
 	g := group{nodes: nodes, seeds: make([]uint64, len(nodes)), lightest: core.MaxWeight}
 	for i, c := range nodes {
 		g.seeds[i] = premix(c.seed)
-		g.heaviest, g.lightest = max(g.heaviest, c.weight), min(g.lightest, c.weight)
+		g.heaviest = max(g.heaviest, c.weight)
+		g.lightest = min(g.lightest, c.weight)
 	}
 	return g
 }
@@ -266,7 +267,8 @@ func (k *ranking) best(slot uint32, dst []core.NodeRef, skip func(core.NodeRef) 
 // scan fills found with a slot's top-ranked nodes among those that pass a threshold, and returns
 // their number.
 func (k *ranking) scan(slot uint32, found []score, least threshold, skip func(core.NodeRef) bool) int {
-	n, s := 0, k.slotSeed(slot)
+	n := 0
+	s := k.slotSeed(slot)
 	for g := range k.groups {
 		nodes := k.groups[g].nodes
 		for i := 0; ; i++ {

@@ -159,7 +159,9 @@ func (d *decoder) head(t *core.Table) {
 func (d *decoder) node() core.RosterNode {
 	n := core.RosterNode{ID: core.NodeID(d.text())}
 	weight := d.upTo("share", core.MaxWeight<<1|1)
-	n.Weight, n.Closed, n.Zone = uint32(weight>>1), weight&1 == 1, d.text()
+	n.Weight = uint32(weight >> 1)
+	n.Closed = weight&1 == 1
+	n.Zone = d.text()
 	return n
 }
 
@@ -209,7 +211,7 @@ func (d *decoder) exceptions(nodes int) (out []core.Exception) {
 			last[ref] = i + 1
 			ex.Homes = append(ex.Homes, ref)
 		}
-		if ex.Cause == 0 || i > 0 && ex.Key <= out[i-1].Key {
+		if ex.Cause == 0 || (i > 0 && ex.Key <= out[i-1].Key) {
 			d.fail("exception %d has no cause or is out of order", i)
 			return nil
 		}
@@ -251,7 +253,8 @@ func (r *bitReader) take(width int) (v uint64, ok bool) {
 		if len(r.b) == 0 {
 			return 0, false
 		}
-		r.word, r.b = r.word<<8|uint64(r.b[0]), r.b[1:]
+		r.word = r.word<<8 | uint64(r.b[0])
+		r.b = r.b[1:]
 	}
 	r.n -= width
 	return r.word >> r.n & (1<<width - 1), true

@@ -73,7 +73,7 @@ func (t *Draft) Compare(inUse iter.Seq2[core.KeyHash, float64]) *core.Preview {
 	slices.SortFunc(c.To, func(a, b core.NodeKeys) int {
 		return cmp.Or(cmp.Compare(b.Share, a.Share), cmp.Compare(a.Node, b.Node))
 	})
-	c.InSteps = c.drainsInSteps() || c.startsRebalance() && !c.Stopped && !c.After.Settings.Moves.WhenRequired || c.returning() > 0
+	c.InSteps = c.drainsInSteps() || (c.startsRebalance() && !c.Stopped && !c.After.Settings.Moves.WhenRequired) || c.returning() > 0
 	c.Preview.ETag, c.Lines = t.ETag(), c.sentences()
 	return &c.Preview
 }
@@ -217,7 +217,7 @@ func firstHome(p *core.PoolView, k core.KeyHash) core.NodeRef {
 func unhealthy(p *core.PoolView, ref core.NodeRef) bool {
 	n := &p.Nodes[ref]
 	relayed := n.Via != nil && (n.EffectiveWeight > 0 || p.HasOwners())
-	return p.Liveness.IsDead(ref) || n.Health == core.Unhealthy && !relayed
+	return p.Liveness.IsDead(ref) || (n.Health == core.Unhealthy && !relayed)
 }
 
 // drainsInSteps reports whether the change drains a node that stays open in the table for its

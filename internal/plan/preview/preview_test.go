@@ -19,7 +19,8 @@ var update = flag.Bool("update", false, "rewrite the sentences in testdata")
 func pool(t *testing.T, prev *core.Table, owner core.Ownership, nodes string, pins []core.PinIntent) (p core.PoolView) {
 	in := place.Input{Pool: "fn", Hash: place.HashFor(""), Policy: core.Policy{Homes: 2, Owner: owner}, Pins: pins}
 	for i, kind := range nodes {
-		n, v := core.Node{ID: core.NodeID(rune('a' + i)), Weight: core.WeightOne}, core.NodeView{}
+		n := core.Node{ID: core.NodeID(rune('a' + i)), Weight: core.WeightOne}
+		v := core.NodeView{}
 		switch kind {
 		case 'u':
 			v.Health = core.Unhealthy
@@ -32,7 +33,8 @@ func pool(t *testing.T, prev *core.Table, owner core.Ownership, nodes string, pi
 			v.EffectiveWeight = n.Weight
 		}
 		v.AdminState = core.AdminStateOf(n.Holds)
-		in.Nodes, p.Nodes = append(in.Nodes, n), append(p.Nodes, v)
+		in.Nodes = append(in.Nodes, n)
+		p.Nodes = append(p.Nodes, v)
 	}
 	var err error
 	p.Table, err = place.Build(prev, in)
@@ -44,7 +46,8 @@ func pool(t *testing.T, prev *core.Table, owner core.Ownership, nodes string, pi
 }
 
 func TestPreviewTextMatchesGoldenFile(t *testing.T) {
-	drain, undrain := core.SetHold{Node: "a", Hold: core.Hold{Kind: core.Draining}}, core.LiftHold{Node: "a"}
+	drain := core.SetHold{Node: "a", Hold: core.Hold{Kind: core.Draining}}
+	undrain := core.LiftHold{Node: "a"}
 	pin := core.SetPin{Pin: core.PinIntent{Key: "key0", Nodes: []core.NodeID{"a"}}}
 	var got strings.Builder
 	for _, c := range []struct {
@@ -72,7 +75,8 @@ func TestPreviewTextMatchesGoldenFile(t *testing.T) {
 		{"pin to a draining node", "dhh", "dhh", pin, 100, 1},
 		{"unpin what is pinned", "hhhhhh", "hhhhhh", core.RemovePin{Key: "key0"}, 100, 1},
 	} {
-		trial, owner := Draft{Change: c.change, Edits: &core.Edits{}}, core.Shared
+		trial := Draft{Change: c.change, Edits: &core.Edits{}}
+		owner := core.Shared
 		var pins []core.PinIntent
 		if strings.HasSuffix(c.name, "pinned") {
 			pins = append(pins, pin.Pin)
@@ -88,7 +92,8 @@ func TestPreviewTextMatchesGoldenFile(t *testing.T) {
 		}
 		trial.After = pool(t, trial.Before.Table, owner, c.after, pins)
 		if strings.HasSuffix(c.name, "steps") {
-			trial.Loads, trial.After.Settings.Moves.Rate = []core.NodeLoad{{ID: "a", Connections: 12000}}, 500
+			trial.Loads = []core.NodeLoad{{ID: "a", Connections: 12000}}
+			trial.After.Settings.Moves.Rate = 500
 		}
 		p := trial.Compare(func(yield func(core.KeyHash, float64) bool) {
 			for i := range c.keys {

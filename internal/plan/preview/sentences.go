@@ -47,10 +47,13 @@ func (c *comparison) describeKey() string {
 }
 
 func (c *comparison) describeSteps() []string {
-	node, conns, groups := c.name(c.node), 0, 0
+	node := c.name(c.node)
+	conns := 0
+	groups := 0
 	for _, n := range c.Loads {
 		if n.ID == node {
-			conns, groups = n.Connections, n.Groups
+			conns = n.Connections
+			groups = n.Groups
 		}
 	}
 	if c.After.Settings.Moves.WhenIdle {
@@ -67,11 +70,13 @@ func (c *comparison) describeSteps() []string {
 func (c *comparison) movesAny() bool { return c.slots.moved+c.exceptions.moved > 0 }
 
 func (c *comparison) describeMoved() string {
-	keys, slots := c.keys.moved-c.keys.stranded, c.slots.moved-c.slots.stranded
+	keys := c.keys.moved - c.keys.stranded
+	slots := c.slots.moved - c.slots.stranded
 	moved := c.subject(keys, slots, "gets", "get") + " a new home."
 	switch {
 	case keys > 0:
-		whose, cold := "Their", "may be" // the keys may still be warm on their new node
+		whose := "Their"
+		cold := "may be" // the keys may still be warm on their new node
 		if c.round(keys) == 1 {
 			whose = "Its"
 		}

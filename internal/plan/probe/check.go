@@ -49,7 +49,8 @@ func (p *Prober) attempt(ctx context.Context, t *core.Target, mqtt *mqttDialect)
 	if err != nil {
 		return 0, connectionError{explain(ctx, t, connectStep, err)}
 	}
-	closed, socket := make(chan struct{}), c
+	closed := make(chan struct{})
+	socket := c
 	stop := context.AfterFunc(ctx, func() { socket.Close(); close(closed) })
 	defer func() {
 		if !stop() {
@@ -255,9 +256,11 @@ func host(t *core.Target) string {
 // dial connects to t's host:port or unix:/path and sends a PROXY header if configured. Host names
 // are resolved on every call, because the node's address may change.
 func (o Options) dial(ctx context.Context, t *core.Target) (net.Conn, error) {
-	network, addr := "tcp", t.Addr
+	network := "tcp"
+	addr := t.Addr
 	if path, ok := strings.CutPrefix(addr, "unix:"); ok {
-		network, addr = "unix", path
+		network = "unix"
+		addr = path
 	}
 	c, err := o.connect(ctx, dialer(t), network, addr)
 	if err != nil || t.Settings.SendProxy == 0 {

@@ -86,7 +86,8 @@ func TestProbeChecksStatusAndVersion(t *testing.T) {
 			}))
 			defer s.Close()
 			tg := httpTarget(s.Listener.Addr().String())
-			tg.Settings.Expect, tg.Settings.MinVersion = c.expect, c.least
+			tg.Settings.Expect = c.expect
+			tg.Settings.MinVersion = c.least
 			wantReason(t, tg, c.want)
 		})
 	}

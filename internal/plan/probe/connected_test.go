@@ -38,7 +38,8 @@ func TestRefusedProbeReportsWhetherAnotherPortIsOpen(t *testing.T) {
 	defer s.Close()
 	for other, want := range map[string]bool{s.Listener.Addr().String(): true, porttest.Free(t): false} {
 		var got core.ProbeResult
-		p, tg := New(Options{}), httpTarget(porttest.Free(t))
+		p := New(Options{})
+		tg := httpTarget(porttest.Free(t))
 		p.report = func(r core.ProbeResult) { got = r }
 		tg.OtherAddrs = []string{porttest.Free(t), other}
 		if p.probe(t.Context(), &tg, new(Dialect)); got.OK || got.OtherPortOpen != want {

@@ -40,7 +40,7 @@ func (p *Prober) check(ctx context.Context, t *core.Target, last *Dialect) (memo
 	hasTLS := false                                 // the port responded with TLS, which rules out cleartext
 	needsProof := t.Settings.Kind == core.HealthTCP // without TLS it always passes, so a mere close is not enough
 	for i, f := range [...]framing{last.framing, {}, {noProxy: true}, {noTLS: true}, {noProxy: true, noTLS: true}} {
-		if i > 0 && (f == last.framing || f.noProxy && t.Settings.SendProxy == 0 || f.noTLS && (t.Settings.TLS == nil || hasTLS || needsProof)) {
+		if i > 0 && (f == last.framing || (f.noProxy && t.Settings.SendProxy == 0) || (f.noTLS && (t.Settings.TLS == nil || hasTLS || needsProof))) {
 			continue
 		}
 		framed := *t

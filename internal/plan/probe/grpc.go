@@ -31,19 +31,23 @@ func makeHealthCall(req *http.Request) {
 		message = append(binary.AppendUvarint([]byte{1<<3 | 2}, uint64(len(service))), service...)
 	}
 	body := append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message))), message...) // 0: not compressed
-	req.Method, req.URL.RawQuery = http.MethodPost, ""
+	req.Method = http.MethodPost
+	req.URL.RawQuery = ""
 	req.Header.Set("Content-Type", "application/grpc")
 	req.Header.Set("Te", "trailers")
-	req.Body, req.ContentLength = io.NopCloser(bytes.NewReader(body)), int64(len(body))
+	req.Body = io.NopCloser(bytes.NewReader(body))
+	req.ContentLength = int64(len(body))
 }
 
 // checkHealthAnswer validates the response to a gRPC health call. For any other request it only
 // checks for a gRPC error.
 func checkHealthAnswer(req *http.Request, res *http.Response, body []byte) error {
 	// A call that fails immediately has its status in the header.
-	status, message := res.Header.Get("Grpc-Status"), res.Header.Get("Grpc-Message")
+	status := res.Header.Get("Grpc-Status")
+	message := res.Header.Get("Grpc-Message")
 	if status == "" {
-		status, message = res.Trailer.Get("Grpc-Status"), res.Trailer.Get("Grpc-Message")
+		status = res.Trailer.Get("Grpc-Status")
+		message = res.Trailer.Get("Grpc-Message")
 	}
 	called := req.URL.Path == healthPath
 	switch {
@@ -71,7 +75,7 @@ func checkHealthAnswer(req *http.Request, res *http.Response, body []byte) error
 // hint returns advice on probing gRPC servers if a plain HTTP probe got a gRPC response, or ""
 // otherwise.
 func hint(req *http.Request, res *http.Response) string {
-	if req.URL.Path == healthPath || res.Header.Get("Grpc-Status") == "" && !strings.HasPrefix(res.Header.Get("Content-Type"), "application/grpc") {
+	if req.URL.Path == healthPath || (res.Header.Get("Grpc-Status") == "" && !strings.HasPrefix(res.Header.Get("Content-Type"), "application/grpc")) {
 		return ""
 	}
 	return "; check a gRPC server with " + healthPath

@@ -50,7 +50,8 @@ func TestGRPCProbeUsesHealthService(t *testing.T) {
 	} {
 		for _, protocol := range []core.NodeProtocol{core.ProtocolAuto, core.ProtocolH2C} {
 			tg := httpTarget(c.addr)
-			tg.Settings.Path, tg.Settings.Protocol = c.path, protocol
+			tg.Settings.Path = c.path
+			tg.Settings.Protocol = protocol
 			if c.path == "/healthz" {
 				tg.Settings.Protocol = core.ProtocolH2C
 			}

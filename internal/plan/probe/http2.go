@@ -54,7 +54,8 @@ func sendHTTP2(c net.Conn, req *http.Request) (*http.Response, error) {
 	dial := func(context.Context, string, string) (net.Conn, error) { return detector, nil }
 	dialTLS := func(context.Context, string, string) (net.Conn, error) { return c, nil }
 	rt := &http.Transport{Protocols: &protocols, DialContext: dial, DialTLSContext: dialTLS, DisableCompression: true, MaxResponseHeaderBytes: maxHead}
-	req.URL.Scheme, req.URL.Host = "http", req.Host
+	req.URL.Scheme = "http"
+	req.URL.Host = req.Host
 	if _, secure := c.(*tls.Conn); secure {
 		req.URL.Scheme = "https"
 	}

@@ -50,8 +50,10 @@ func TestNodesAreProbedInTheProtocolOfTheirPool(t *testing.T) {
 		}
 		io.WriteString(w, `{"version":"2.0.0"}`)
 	}
-	clear1, clear2 := serveHTTP(t, nil, nil, handler, onlyHTTP1), serveHTTP(t, nil, nil, handler, onlyHTTP2)
-	secure1, secure2 := serveHTTP(t, nil, conf("http/1.1"), handler, onlyHTTP1), serveHTTP(t, nil, conf("h2"), handler, onlyHTTP2)
+	clear1 := serveHTTP(t, nil, nil, handler, onlyHTTP1)
+	clear2 := serveHTTP(t, nil, nil, handler, onlyHTTP2)
+	secure1 := serveHTTP(t, nil, conf("http/1.1"), handler, onlyHTTP1)
+	secure2 := serveHTTP(t, nil, conf("h2"), handler, onlyHTTP2)
 	settingsFirst := node(t, func(c net.Conn) { // sends SETTINGS first, as grpc-go does
 		io.WriteString(c, "\x00\x00\x00\x04\x00\x00\x00\x00\x00")
 		hangs(c)
@@ -74,7 +76,9 @@ func TestNodesAreProbedInTheProtocolOfTheirPool(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			tg := httpTarget(c.addr)
-			tg.Settings.Host, tg.Settings.Protocol, tg.Settings.MinVersion = "app.example", c.protocol, "2.0.0"
+			tg.Settings.Host = "app.example"
+			tg.Settings.Protocol = c.protocol
+			tg.Settings.MinVersion = "2.0.0"
 			if strings.HasPrefix(c.name, "TLS") {
 				tg.Settings.TLS = &core.NodeTLS{CA: ca.PEM, ID: core.Digest{1}}
 			}
@@ -100,7 +104,8 @@ func TestPROXYHeaderPrecedesHTTP2(t *testing.T) {
 		t.Fatal(err)
 	}
 	tg := httpTarget(serveHTTP(t, proxied{ln}, nil, func(http.ResponseWriter, *http.Request) {}, onlyHTTP2))
-	tg.Settings.Protocol, tg.Settings.SendProxy = core.ProtocolH2C, 1
+	tg.Settings.Protocol = core.ProtocolH2C
+	tg.Settings.SendProxy = 1
 	wantReason(t, tg, "ok")
 }
 

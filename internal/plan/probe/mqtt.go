@@ -97,7 +97,10 @@ func (d *mqttDialect) check(c io.ReadWriter) error {
 	if _, err := io.ReadFull(c, answer[:]); err != nil {
 		return err
 	}
-	kind, length, flags, code := answer[0], answer[1], answer[2], answer[3]
+	kind := answer[0]
+	length := answer[1]
+	flags := answer[2]
+	code := answer[3]
 	if kind != mqttConnack || length < 2 || flags > 1 {
 		return errNoConnack
 	}

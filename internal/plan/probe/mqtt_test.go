@@ -56,7 +56,8 @@ func TestMQTTProbeSendsNoClientIDWithPROXYAndTLS(t *testing.T) {
 		rest, _ := io.ReadAll(secure)
 		received <- connect + string(rest)
 	}))
-	tg.Settings.SendProxy, tg.Settings.TLS = 1, &core.NodeTLS{CA: ca.PEM}
+	tg.Settings.SendProxy = 1
+	tg.Settings.TLS = &core.NodeTLS{CA: ca.PEM}
 	wantReason(t, tg, "ok")
 	// Flags 0 request a persistent session, and the client ID is empty. This broker accepts that.
 	want(t, "the probe's packets", <-received, "\x10\x0c\x00\x04MQTT\x04\x00\x00\x3c\x00\x00"+"\xe0\x00")
@@ -80,9 +81,11 @@ func TestMQTTProbeChoosesItsPacketForEachBroker(t *testing.T) {
 		var stalled atomic.Bool
 		tg := mqttTarget(node(t, func(conn net.Conn) {
 			defer conn.Close()
-			kind, answer := "W", c.withoutID
+			kind := "W"
+			answer := c.withoutID
 			if packet := answerConnect(conn, ""); packet[9] == 2 && len(packet) == 14+23 { // a clean session, and an ID
-				kind, answer = "L", c.login
+				kind = "L"
+				answer = c.login
 			}
 			if answer == stalls && stalled.Swap(true) {
 				answer = refuses
@@ -96,7 +99,7 @@ func TestMQTTProbeChoosesItsPacketForEachBroker(t *testing.T) {
 		got := ""
 		for n := range 4 {
 			tg.Settings.Timeout = longTimeout
-			if n%2 == 0 && c.withoutID == ignores || n == 0 && c.withoutID == stalls {
+			if (n%2 == 0 && c.withoutID == ignores) || (n == 0 && c.withoutID == stalls) {
 				tg.Settings.Timeout = time.Second
 			}
 			reason, _ := New(Options{}).Check(t.Context(), &tg, &last)

@@ -233,7 +233,8 @@ func (p *Prober) probe(ctx context.Context, t *core.Target, last *Dialect) {
 	}
 	r := core.ProbeResult{Pool: t.Pool, Node: t.Node, Addr: t.Addr, OK: err == nil, At: mono.Now(), Memory: memory}
 	if err != nil {
-		r.Reason, r.Refused = sanitize(err.Error()), machineAnswered(err)
+		r.Reason = sanitize(err.Error())
+		r.Refused = machineAnswered(err)
 		_, broken := errors.AsType[connectionError](err)
 		r.Connected = !broken
 		r.NotListening = errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT)

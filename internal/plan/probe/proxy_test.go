@@ -39,7 +39,8 @@ func TestProbeSendsItsOwnPROXYHeader(t *testing.T) {
 		})
 		for _, kind := range []core.HealthKind{core.HealthHTTP, core.HealthTCP} {
 			tg := httpTarget(addr)
-			tg.Settings.Kind, tg.Settings.SendProxy = kind, uint8(version)
+			tg.Settings.Kind = kind
+			tg.Settings.SendProxy = uint8(version)
 			wantReason(t, tg, "ok")
 			if !<-valid {
 				t.Errorf("PROXY version %d: the header does not have the addresses of the connection", version)

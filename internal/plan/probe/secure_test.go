@@ -60,9 +60,10 @@ func TestTLSNodesAreProbedWithVerification(t *testing.T) {
 	} {
 		for kind, want := range map[core.HealthKind]string{core.HealthTCP: c.tcp, core.HealthHTTP: c.http} {
 			tg := httpTarget(c.addr)
-			tg.Settings.Kind, tg.Settings.TLS = kind, c.tls
+			tg.Settings.Kind = kind
+			tg.Settings.TLS = c.tls
 			_, err := New(Options{}).check(context.Background(), &tg, new(Dialect))
-			if err == nil && want != "" || err != nil && (want == "" || !strings.Contains(err.Error(), want)) {
+			if (err == nil && want != "") || (err != nil && (want == "" || !strings.Contains(err.Error(), want))) {
 				t.Errorf("%s, probe kind %d: error %v, want one with %q (none if empty)", c.name, kind, err, want)
 			}
 		}

@@ -63,7 +63,8 @@ func (v version) compare(w version) int {
 // lower. Numbers may overflow any integer type, so it compares their lengths first, which works
 // because they have no leading zeros.
 func compareIdentifiers(a, b string) int {
-	an, bn := isDigits(a), isDigits(b)
+	an := isDigits(a)
+	bn := isDigits(b)
 	switch {
 	case an && bn:
 		return cmp.Or(cmp.Compare(len(a), len(b)), cmp.Compare(a, b))
@@ -79,7 +80,7 @@ func compareIdentifiers(a, b string) int {
 // must have no leading zeros.
 func areIdentifiers(s string, pre bool) bool {
 	for id := range strings.SplitSeq(s, ".") {
-		if id == "" || pre && isDigits(id) && !isNumber(id) {
+		if id == "" || (pre && isDigits(id) && !isNumber(id)) {
 			return false
 		}
 		for _, c := range []byte(id) {

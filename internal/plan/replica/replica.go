@@ -142,8 +142,9 @@ func newestFirst(edits map[core.EditKey]stampedEdit) func(a, b core.EditKey) int
 func nextStamp(e *core.Edits, now int64, self core.MemberID) core.Stamp {
 	s := core.Stamp{Wall: uint64(max(now, 0)), By: self}
 	for _, seen := range e.Stamps {
-		if seen.Wall > s.Wall || seen.Wall == s.Wall && seen.Count >= s.Count {
-			s.Wall, s.Count = seen.Wall, seen.Count+1
+		if seen.Wall > s.Wall || (seen.Wall == s.Wall && seen.Count >= s.Count) {
+			s.Wall = seen.Wall
+			s.Count = seen.Count + 1
 		}
 	}
 	return s
@@ -232,7 +233,8 @@ func Merge(mine, theirs *core.Edits, now int64) (*core.Edits, error) {
 	}
 	lastMerge := max(mine.LastMerge, theirs.LastMerge, startOfDay(now))
 	dropTombstones(merged, lastMerge)
-	asMine, asTheirs := lastMerge == mine.LastMerge && maps.Equal(merged, a), lastMerge == theirs.LastMerge && maps.Equal(merged, b)
+	asMine := lastMerge == mine.LastMerge && maps.Equal(merged, a)
+	asTheirs := lastMerge == theirs.LastMerge && maps.Equal(merged, b)
 	rev := revision(mine.Rev, theirs.Rev, asMine, asTheirs)
 	if asMine && rev == mine.Rev {
 		return mine, nil
@@ -290,7 +292,8 @@ func revision(mine, theirs uint64, asMine, asTheirs bool) uint64 {
 }
 
 func toEdits(edits map[core.EditKey]stampedEdit, rev, lastMerge uint64) (*core.Edits, error) {
-	records, marks := make([]store.Record, 0, len(edits)), make(map[core.EditKey]core.Stamp, len(edits))
+	records := make([]store.Record, 0, len(edits))
+	marks := make(map[core.EditKey]core.Stamp, len(edits))
 	for k, e := range edits {
 		if e.value != "" {
 			records = append(records, store.Record{Key: store.Key(k), Value: e.value})
@@ -303,7 +306,8 @@ func toEdits(edits map[core.EditKey]stampedEdit, rev, lastMerge uint64) (*core.E
 	if err != nil {
 		return nil, err
 	}
-	e.Stamps, e.LastMerge = marks, lastMerge
+	e.Stamps = marks
+	e.LastMerge = lastMerge
 	return e, nil
 }
 

@@ -26,7 +26,8 @@ func changed(rnd *rand.Rand, e *core.Edits) *core.Edits {
 		next.Pools = map[core.PoolID]core.PoolEdits{}
 	}
 	pool := core.PoolID([]string{"fn", "ws"}[rnd.IntN(2)])
-	p, id := next.Pools[pool], core.NodeID(fmt.Sprint("n", rnd.IntN(3)))
+	p := next.Pools[pool]
+	id := core.NodeID(fmt.Sprint("n", rnd.IntN(3)))
 	switch rnd.IntN(6) {
 	case 0:
 		p.Homes = uint8(rnd.IntN(4))
@@ -48,7 +49,8 @@ func changed(rnd *rand.Rand, e *core.Edits) *core.Edits {
 	case 5:
 		p.Nodes = []core.Node{{ID: id, Addr: fmt.Sprint("n:", 1+rnd.IntN(3)), Weight: 1000}}
 		if id != "n0" {
-			p.Nodes[0].Ports, p.Nodes[0].Public = map[string]uint16{"mqtt": uint16(next.Rev), "web": 80}, "n.example.com"
+			p.Nodes[0].Ports = map[string]uint16{"mqtt": uint16(next.Rev), "web": 80}
+			p.Nodes[0].Public = "n.example.com"
 		}
 	}
 	next.Pools[pool] = p
@@ -87,7 +89,8 @@ func all(t testing.TB, e *core.Edits) map[core.EditKey]stampedEdit {
 func TestBalancersEndWithTheLastChangeToEachEdit(t *testing.T) {
 	for seed := range uint64(40) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
-		members, clocks := make([]*core.Edits, 2+rnd.IntN(4)), make([]int64, 6)
+		members := make([]*core.Edits, 2+rnd.IntN(4))
+		clocks := make([]int64, 6)
 		for i := range members {
 			members[i] = &core.Edits{}
 		}
@@ -168,8 +171,11 @@ func TestMergingIsCommutativeAssociativeAndIdempotent(t *testing.T) {
 				s[i] = &core.Edits{Rev: s[i].Rev, Pools: s[i].Pools}
 			}
 		}
-		a, b, c := s[0], s[1], s[2]
-		ab, ba := merge(t, a, b, noon), merge(t, b, a, noon)
+		a := s[0]
+		b := s[1]
+		c := s[2]
+		ab := merge(t, a, b, noon)
+		ba := merge(t, b, a, noon)
 		if !reflect.DeepEqual(ab, ba) {
 			t.Fatalf("Merge is not commutative: (a, b) gives\n%+v\nand (b, a) gives\n%+v", ab, ba)
 		}
@@ -195,7 +201,8 @@ func weight(prev *core.Edits, id core.NodeID, w uint32) *core.Edits {
 		delete(p.Weights, id)
 	}
 	next := *prev
-	next.Rev, next.Pools = prev.Rev+1, map[core.PoolID]core.PoolEdits{"fn": p}
+	next.Rev = prev.Rev + 1
+	next.Pools = map[core.PoolID]core.PoolEdits{"fn": p}
 	return &next
 }
 
@@ -205,7 +212,8 @@ func TestLongAbsentBalancerDoesNotResurrectEdits(t *testing.T) {
 	for _, away := range []time.Duration{20 * day, 29 * day, 31 * day, 400 * day} {
 		first := mark(t, nil, weight(&core.Edits{}, "old", 5), noon, "lb1")
 		lb1 := merge(t, first, &core.Edits{}, noon)
-		lb2, lb3 := lb1, lb1
+		lb2 := lb1
+		lb3 := lb1
 		lb1 = mark(t, lb1, weight(lb1, "old", 0), noon+1e9, "lb1")
 		lb3 = mark(t, lb3, weight(lb3, "own", 7), noon+int64(day), "lb3") // made while lb3 is cut off
 

@@ -111,7 +111,8 @@ func decodePlain(b []byte) (*core.Edits, error) {
 			if n <= 0 || size > uint64(len(b)-n) {
 				return nil, fmt.Errorf("record %d is truncated", len(records))
 			}
-			texts[i], b = string(b[n:n+int(size)]), b[n+int(size):]
+			texts[i] = string(b[n : n+int(size)])
+			b = b[n+int(size):]
 		}
 		records = append(records, store.Record{Key: store.Key{Kind: texts[0], Pool: core.PoolID(texts[1]), Name: texts[2]}, Value: texts[3]})
 	}

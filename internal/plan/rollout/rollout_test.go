@@ -232,7 +232,8 @@ func TestHistoryAppliesOnlyToItsOwnTables(t *testing.T) {
 }
 
 func TestNewcomerThatHasItsSessionsAdoptsMoreOnlyInARollout(t *testing.T) {
-	replaced, added := []string{"abc", "abce"}, []string{"abcde"}
+	replaced := []string{"abc", "abce"}
+	added := []string{"abcde"}
 	for name, c := range map[string]struct {
 		lists    []string      // that follow "abcd"
 		after    time.Duration // from the last list until node a drains

@@ -92,7 +92,8 @@ func fill(t *testing.T, v reflect.Value, name string) {
 		v.Set(reflect.MakeSlice(v.Type(), 1, 1))
 		fill(t, v.Index(0), name+"[]")
 	case reflect.Map:
-		key, value := reflect.New(v.Type().Key()).Elem(), reflect.New(v.Type().Elem()).Elem()
+		key := reflect.New(v.Type().Key()).Elem()
+		value := reflect.New(v.Type().Elem()).Elem()
 		fill(t, key, name+".key")
 		fill(t, value, name+".value")
 		v.Set(reflect.MakeMap(v.Type()))

@@ -185,7 +185,8 @@ func DecodeAnswer(b []byte) (a Answer, err error) {
 		if size <= 0 || n>>shift > uint64(len(b)-size) {
 			return nil, false, errTruncated
 		}
-		part, b = b[size:size+int(n>>shift)], b[size+int(n>>shift):]
+		part = b[size : size+int(n>>shift)]
+		b = b[size+int(n>>shift):]
 		return part, shift > 0 && n&1 == 1, nil
 	}
 	manifest, _, err := next(0)

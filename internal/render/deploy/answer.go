@@ -21,7 +21,8 @@ var errOtherFile = errors.New("the response does not come from the rendered file
 // another one after half the timeout, awaitServing repeats the reload once: HAProxy's master ignores
 // the signal while it finishes its previous reload.
 func (p *program) awaitServing(ctx context.Context, out *render.Output) error {
-	end, repeated := time.Now().Add(p.Timeout), false
+	end := time.Now().Add(p.Timeout)
+	repeated := false
 	for pause := 10 * time.Millisecond; ; pause = min(2*pause, pollEvery) {
 		err := p.checkServing(ctx, out)
 		if err == nil {
@@ -110,7 +111,8 @@ func (p *program) isDown(ctx context.Context, texts ...*render.Output) (down boo
 func (p *program) dial(ctx context.Context, address string) (net.Conn, error) {
 	network := "tcp"
 	if path, ok := strings.CutPrefix(address, "unix:"); ok {
-		network, address = "unix", path
+		network = "unix"
+		address = path
 	}
 	dialer := net.Dialer{Deadline: time.Now().Add(p.Timeout)}
 	conn, err := dialer.DialContext(ctx, network, address)

@@ -17,7 +17,8 @@ func (t *target) apply(ctx context.Context) {
 		return
 	}
 	p := newProgram(t.conf, os.Geteuid() == 0)
-	loaded, changed := t.isLoaded(ctx, p), !t.file.isGood(t.wanted.Text)
+	loaded := t.isLoaded(ctx, p)
+	changed := !t.file.isGood(t.wanted.Text)
 	if changed || !loaded {
 		err := t.writeOwnFiles()
 		if err == nil {
@@ -35,7 +36,7 @@ func (t *target) apply(ctx context.Context) {
 	if loaded {
 		socketErr = p.setServers(ctx, t.wanted)
 	}
-	if !loaded || changed && socketErr != nil {
+	if !loaded || (changed && socketErr != nil) {
 		if !t.reload(ctx, p) {
 			return
 		}

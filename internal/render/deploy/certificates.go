@@ -32,7 +32,8 @@ func ownDir(cfg *core.Config) string { return filepath.Join(cfg.State, "render")
 // nil.
 func inspectCertificates(cfg *core.Config, r *core.Render, source Automatic) render.Machine {
 	m := render.Machine{Certified: certificateNames(cfg)}
-	sum, found := sha256.New(), false
+	sum := sha256.New()
+	found := false
 	for i := range cfg.Listeners {
 		l := &cfg.Listeners[i]
 		if l.TLS == nil || !slices.Contains(r.Listeners, l.Name) {
@@ -51,7 +52,8 @@ func inspectCertificates(cfg *core.Config, r *core.Render, source Automatic) ren
 		}
 		a := &m.Automatic
 		if a.Certificates == nil {
-			a.Certificates, a.Dir = map[string][]render.AutomaticCertificate{}, ownDir(cfg)
+			a.Certificates = map[string][]render.AutomaticCertificate{}
+			a.Dir = ownDir(cfg)
 			a.Placeholder = filepath.Join(a.Dir, "placeholder.pem")
 		}
 		for _, name := range uncoveredNames(cfg, l, m.Certified) {

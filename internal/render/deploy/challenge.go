@@ -25,8 +25,8 @@ func answersChallenges(cfg *core.Config, r *core.Render) bool {
 	var needed, reachable bool
 	for i := range cfg.Listeners {
 		l := &cfg.Listeners[i]
-		needed = needed || l.TLS != nil && l.TLS.ACME != nil && l.TLS.ACME.Challenge != "tls-alpn-01"
-		reachable = reachable || render.AnswersChallenges(l) && slices.Contains(r.Listeners, l.Name)
+		needed = needed || (l.TLS != nil && l.TLS.ACME != nil && l.TLS.ACME.Challenge != "tls-alpn-01")
+		reachable = reachable || (render.AnswersChallenges(l) && slices.Contains(r.Listeners, l.Name))
 	}
 	return needed && reachable
 }
@@ -51,7 +51,8 @@ func (f *Files) AwaitChallengeRule(ctx context.Context, thumbprint string) error
 
 // withoutRule returns the name of a program that does not answer the account's challenges yet, or "".
 func (f *Files) withoutRule(thumbprint string) string {
-	cfg, targets := f.o.Config(), *f.targets.Load()
+	cfg := f.o.Config()
+	targets := *f.targets.Load()
 	for _, r := range cfg.Render {
 		ready := func(t *target) bool {
 			rule := t.rule.Load()

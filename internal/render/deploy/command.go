@@ -96,7 +96,9 @@ func (p *program) run(ctx context.Context, command []string) error {
 	defer cancel()
 	var output tail
 	cmd := exec.CommandContext(ctx, find(command[0]), command[1:]...)
-	cmd.Dir, cmd.Stdout, cmd.Stderr = p.Dir, &output, &output
+	cmd.Dir = p.Dir
+	cmd.Stdout = &output
+	cmd.Stderr = &output
 	cmd.Env = append(slices.DeleteFunc(cmd.Environ(), isOurVariable), "LC_ALL=C", "ROOST_FILE="+p.File)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true} // no terminal, so no password prompt
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }

@@ -126,7 +126,8 @@ func TestServersAreKeptUntilAPeerResponds(t *testing.T) {
 func TestTestedFileWaitsForReloadPermission(t *testing.T) {
 	f := newFixture(t)
 	sudo := f.write("sudo", "#!/bin/sh\necho 'sudo: a password is required' >&2; exit 1")
-	f.setting.Test, f.setting.Reload = []string{sudo, "-n", "grep", "-v", "bad,*", "x.conf"}, []string{sudo, "-n", "cp", "x.conf", "loaded"}
+	f.setting.Test = []string{sudo, "-n", "grep", "-v", "bad,*", "x.conf"}
+	f.setting.Reload = []string{sudo, "-n", "cp", "x.conf", "loaded"}
 	f.expect("bad", core.RenderFailed, "old", "")
 	f.expect("a", core.RenderWaiting, "a", "")
 	f.expectProblem("\n" + userName() + " ALL=(root) NOPASSWD: " + find("grep") + ` -v bad\,\* x.conf, ` + find("cp") + " x.conf loaded")
@@ -148,7 +149,8 @@ func TestFileWaitsWhileTheProgramIsNotRunning(t *testing.T) {
 
 func TestFailedChangeIsRolledBack(t *testing.T) {
 	f := newFixture(t)
-	f.setting.Check, f.setting.Timeout = []string{"sh", "-c", "echo not well; exit 1"}, 2*time.Second
+	f.setting.Check = []string{"sh", "-c", "echo not well; exit 1"}
+	f.setting.Timeout = 2 * time.Second
 	f.expect("a", core.RenderFailed, "old", "old")
 	f.expectProblem("\nnot well")
 	f.setting.Reload = []string{"sh", "-c", "seq 100000; exit 3"}
@@ -158,7 +160,8 @@ func TestFailedChangeIsRolledBack(t *testing.T) {
 		t.Errorf("the reported problem has %d bytes, want at most %d", len(f.status.Problem), 2*maxOutput)
 	}
 	os.Remove(f.path)
-	f.setting.Test, f.setting.Timeout = []string{"sleep", "60"}, 50*time.Millisecond
+	f.setting.Test = []string{"sleep", "60"}
+	f.setting.Timeout = 50 * time.Millisecond
 	f.expect("c", core.RenderFailed, "", "old")
 	if f.expectProblem("timed out after 50ms"); exists(f.path) {
 		t.Error("the rollback left a file, although none existed before the change")
@@ -201,8 +204,10 @@ func TestFileIsLockedAndAnUnfinishedChangeIsUndoneOnRestart(t *testing.T) {
 // HAProxy starts with all servers up after each reload.
 func TestUnhealthyNodesAreLeftOutForHAProxyToo(t *testing.T) {
 	f := newFixture(t)
-	f.setting.Name, f.setting.TemplateFile = core.HAProxy, ""
-	f.config.Routes, f.setting.Listeners = []*core.Route{{PoolID: "fn"}}, []string{"web"}
+	f.setting.Name = core.HAProxy
+	f.setting.TemplateFile = ""
+	f.config.Routes = []*core.Route{{PoolID: "fn"}}
+	f.setting.Listeners = []string{"web"}
 	f.config.Listeners = []core.Listener{{Name: "web", Address: ":80", Routes: f.config.Routes}}
 	f.start()
 	f.known.Pools[0].Nodes = []core.NodeStatus{{ID: "a", Address: "127.0.0.1:1"}, {ID: "b", Address: "127.0.0.1:2", Verdict: core.Unhealthy.Verdict()}}

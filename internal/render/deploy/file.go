@@ -33,14 +33,19 @@ func openFile(path, state string) (*file, error) {
 	if target, err := filepath.EvalSymlinks(path); err == nil {
 		path = target
 	}
-	f, own := &file{path: path}, hidden(path)
+	f := &file{path: path}
+	own := hidden(path)
 	if err := unix.Access(filepath.Dir(path), unix.W_OK); err != nil {
 		if state == "" || unix.Access(path, unix.W_OK) != nil {
 			return nil, fmt.Errorf("user %s cannot write in %s: %w", userName(), filepath.Dir(path), err)
 		}
-		f.inPlace, own = true, filepath.Join(state, "render"+url.PathEscape(path))
+		f.inPlace = true
+		own = filepath.Join(state, "render"+url.PathEscape(path))
 	}
-	f.good, f.unverified, f.unread, f.tls = own+".good", own+".trial", own+".unread", own+".tls"
+	f.good = own + ".good"
+	f.unverified = own + ".trial"
+	f.unread = own + ".unread"
+	f.tls = own + ".tls"
 	var err error
 	f.lock, err = os.OpenFile(own+".lock", os.O_CREATE|os.O_RDWR|syscall.O_NOFOLLOW, 0o600)
 	if err != nil {
@@ -141,7 +146,8 @@ func (f *file) write(path string, text []byte) error {
 	if f.inPlace && path == f.path {
 		return writeSynced(path, os.O_TRUNC, text)
 	}
-	next, mode := hidden(path)+".new", fs.FileMode(0o644)
+	next := hidden(path) + ".new"
+	mode := fs.FileMode(0o644)
 	os.Remove(next) // left over from a crashed process
 	defer os.Remove(next)
 	if err := writeSynced(next, os.O_CREATE|os.O_EXCL, text); err != nil {

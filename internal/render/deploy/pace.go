@@ -41,5 +41,6 @@ func (p *pace) reloaded(mark string, now time.Time) {
 	} else {
 		p.returns = max(p.returns-1, 0)
 	}
-	p.last, p.recent[mark] = now, now
+	p.last = now
+	p.recent[mark] = now
 }

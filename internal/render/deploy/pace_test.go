@@ -13,7 +13,8 @@ func reloadsIn(p *pace, now *time.Time, total time.Duration, wanted func(change 
 		*now = now.Add(100 * time.Millisecond)
 		if mark := wanted(int(passed / (2500 * time.Millisecond))); mark != loaded && p.allows(mark, 2*time.Second, *now) {
 			p.reloaded(mark, *now)
-			loaded, reloads = mark, reloads+1
+			loaded = mark
+			reloads = reloads + 1
 		}
 	}
 	return reloads

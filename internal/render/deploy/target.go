@@ -112,7 +112,8 @@ func (t *target) lock(began time.Time) bool {
 // rerender renders the text again if routes, nodes, certificates or host names have changed, and reports
 // whether there is a new configuration.
 func (t *target) rerender(ctx context.Context) bool {
-	cfg, status := t.o.Config(), t.o.Status()
+	cfg := t.o.Config()
+	status := t.o.Status()
 	i := slices.IndexFunc(cfg.Render, t.isFor)
 	if i < 0 || !slices.EqualFunc(cfg.Pools, status.Pools, func(a core.Pool, b core.PoolStatus) bool { return a.ID == b.ID }) {
 		return false // a configuration reload is in progress
@@ -125,9 +126,12 @@ func (t *target) rerender(ctx context.Context) bool {
 	if sameInput && !t.hasNewCertificates(cfg) && !t.namesHaveChanged(ctx) {
 		return false
 	}
-	t.cfg, t.pools, t.retryAt = cfg, inForce.Pools, time.Time{}
+	t.cfg = cfg
+	t.pools = inForce.Pools
+	t.retryAt = time.Time{}
 	thumbprint := t.machine.Automatic.Thumbprint
-	t.machine, t.inspectedAt = Inspect(cfg, &t.conf, t.o.Automatic), time.Now()
+	t.machine = Inspect(cfg, &t.conf, t.o.Automatic)
+	t.inspectedAt = time.Now()
 	t.machine.Unresolved = t.findUnresolved(ctx)
 	out, err := render.File(&t.conf, inForce, t.machine)
 	if err != nil {
@@ -139,7 +143,8 @@ func (t *target) rerender(ctx context.Context) bool {
 		out.Mark == t.wanted.Mark && thumbprint == t.machine.Automatic.Thumbprint {
 		return false
 	}
-	t.wanted, t.status.Notes = out, out.Notes[:min(len(out.Notes), maxNotes)]
+	t.wanted = out
+	t.status.Notes = out.Notes[:min(len(out.Notes), maxNotes)]
 	if t.status.Problem == "" {
 		t.show(core.RenderPending, nil)
 	}
@@ -204,7 +209,9 @@ func (t *target) mustHold() bool {
 
 // succeed records that the wanted configuration is in effect. problem is a non-fatal error, or nil.
 func (t *target) succeed(problem error) {
-	t.applied, t.retryPause, t.auditedAt = t.wanted, 0, time.Now()
+	t.applied = t.wanted
+	t.retryPause = 0
+	t.auditedAt = time.Now()
 	t.publishRule()
 	t.show(core.RenderInForce, problem)
 }
@@ -220,7 +227,8 @@ func (t *target) fail(state string, err error) {
 func (t *target) show(state string, problem error) {
 	s := t.status
 	if s.State != state {
-		s.State, s.Since = state, time.Now()
+		s.State = state
+		s.Since = time.Now()
 	}
 	s.Problem = ""
 	if problem != nil {

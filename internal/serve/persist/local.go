@@ -59,11 +59,13 @@ func (l *Local) write() {
 func (l *Local) check() {
 	l.expireTables()
 	l.mu.Lock()
-	failing, paused, waits := l.fault != "", l.paused, l.waiting != nil
+	failing := l.fault != ""
+	paused := l.paused
+	waits := l.waiting != nil
 	l.mu.Unlock()
 	file := l.claim.Fingerprint()
 	atRest := !failing && !waits && !l.o.Activity.NotedWithin(l.CheckEvery)
-	if paused || atRest && file.Equal(l.checked) {
+	if paused || (atRest && file.Equal(l.checked)) {
 		return
 	}
 	var now store.Peek
@@ -76,7 +78,7 @@ func (l *Local) check() {
 		return err
 	})
 	// Only a write proves that a fault has ended.
-	if err != nil || failing && !waits {
+	if err != nil || (failing && !waits) {
 		l.note(began, err)
 	}
 	if err != nil {

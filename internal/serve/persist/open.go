@@ -134,7 +134,7 @@ func ownDatabase(cfg *core.Config) string {
 // It calls waiting once a second until then, and returns false if ctx is done first. Other problems
 // with the database are left for Open to report.
 func Await(ctx context.Context, cfg *core.Config, log *slog.Logger, waiting func()) bool {
-	if !isShared(cfg) || cfg.State != "" && mirror.HasCopy(filepath.Join(cfg.State, copyName)) {
+	if !isShared(cfg) || (cfg.State != "" && mirror.HasCopy(filepath.Join(cfg.State, copyName))) {
 		return true
 	}
 	tick := time.NewTicker(retryEvery)

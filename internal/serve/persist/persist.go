@@ -136,7 +136,8 @@ func (w *writer) enqueue(m *core.Manifest) {
 // it sent, or nil if it sent nothing or has scheduled an immediate retry.
 func (w *writer) publish(lease func(*core.Manifest) store.Lease, keep func(error) bool) (m *core.Manifest, sent map[core.Digest][]byte, err error) {
 	w.mu.Lock()
-	m, stored := w.waiting, w.stored
+	m = w.waiting
+	stored := w.stored
 	if w.paused {
 		m = nil
 	}
@@ -181,7 +182,8 @@ func (w *writer) Settle(ctx context.Context) {
 	defer cancel()
 	for {
 		w.mu.Lock()
-		done, tried := w.waiting == nil || w.fault != "" || w.paused, w.tried
+		done := w.waiting == nil || w.fault != "" || w.paused
+		tried := w.tried
 		w.mu.Unlock()
 		if done {
 			return
@@ -236,7 +238,9 @@ func (w *writer) published(unreadable func(core.PoolID, error) error) (m *core.M
 				}
 				continue
 			}
-			tables, readable.Tables[r.pool], stored[r.table.Digest] = append(tables, r.table), r.table.Digest, true
+			tables = append(tables, r.table)
+			readable.Tables[r.pool] = r.table.Digest
+			stored[r.table.Digest] = true
 		}
 		m = readable
 	}
@@ -268,7 +272,8 @@ func (w *writer) readAll(m *core.Manifest, encoded map[core.Digest][]byte) []tab
 	for share := range slices.Chunk(results, len(results)/cores+1) {
 		workers.Go(func() {
 			for i := range share {
-				r, d := &share[i], m.Tables[share[i].pool]
+				r := &share[i]
+				d := m.Tables[share[i].pool]
 				r.table, r.err = w.read(r.pool, d, encoded[d])
 			}
 		})
@@ -312,7 +317,7 @@ func (w *writer) do(f func(context.Context) error) error {
 	began := time.Now()
 	err := w.call(f)
 	w.mu.Lock()
-	w.writeFailed = err != nil && !declined(err) || w.writeFailed && began.Before(w.faultAt)
+	w.writeFailed = (err != nil && !declined(err)) || (w.writeFailed && began.Before(w.faultAt))
 	w.mu.Unlock()
 	w.note(began, err)
 	return err

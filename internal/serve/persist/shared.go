@@ -115,7 +115,8 @@ func (s *Shared) copy() {
 // lacks, because a smaller write may succeed where they do not fit.
 func (s *Shared) retry() {
 	s.mu.Lock()
-	due, hasTables := s.mayRetry && !s.paused, s.waiting != nil
+	due := s.mayRetry && !s.paused
+	hasTables := s.waiting != nil
 	s.mayRetry = false
 	s.mu.Unlock()
 	switch {
@@ -167,7 +168,9 @@ func (s *Shared) handleCheck(now store.Peek) {
 	s.expireTables()
 	inForce := s.o.Tables.InForce()
 	s.mu.Lock()
-	waits, lease, minEpoch := s.waiting != nil, s.lease, s.minEpoch
+	waits := s.waiting != nil
+	lease := s.lease
+	minEpoch := s.minEpoch
 	switch {
 	case s.writeFailed:
 		minEpoch = core.Epoch{}
@@ -182,7 +185,7 @@ func (s *Shared) handleCheck(now store.Peek) {
 	}
 	s.o.Found(now.Rev)
 	var err error
-	if inForce == nil && now.Epoch != (core.Epoch{}) || inForce != nil && now.Epoch.Compare(inForce.Epoch) > 0 {
+	if (inForce == nil && now.Epoch != (core.Epoch{})) || (inForce != nil && now.Epoch.Compare(inForce.Epoch) > 0) {
 		var m *core.Manifest
 		var tables []*core.Table
 		if m, tables, err = s.Published(); err == nil && m != nil {
@@ -214,7 +217,8 @@ func (s *Shared) noteUnreadable(err error) {
 // time.
 func (s *Shared) setLease(l store.Lease, now store.Peek) {
 	s.mu.Lock()
-	s.lease, s.waiting = l, nil
+	s.lease = l
+	s.waiting = nil
 	s.wakeSettle()
 	s.mu.Unlock()
 	if l != (store.Lease{}) {

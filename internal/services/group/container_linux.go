@@ -33,7 +33,8 @@ func Of(init int) (*Group, error) {
 	}
 	for _, kind := range []Kind{Unified, Freezer} {
 		if dir, err := dirOf("/", strconv.Itoa(init), kind); err == nil && g.owns(dir, kind) {
-			g.kind, g.path = kind, dir
+			g.kind = kind
+			g.path = dir
 			break
 		}
 	}
@@ -125,7 +126,8 @@ func (g *Group) EndContainer() error {
 	if len(pids) == 0 || err != nil {
 		return err
 	}
-	targets, sig := []int{g.leader}, unix.SIGTERM
+	targets := []int{g.leader}
+	sig := unix.SIGTERM
 	if !inMask(g.leader, unix.SIGTERM, "SigCgt", "SigIgn") {
 		if others := slices.DeleteFunc(pids, func(pid int) bool { return pid == g.leader }); len(others) > 0 {
 			targets = others

@@ -79,7 +79,8 @@ func (g *Group) family() (found []process, err error) {
 	if err != nil {
 		return nil, err
 	}
-	children, self := map[int][]process{}, os.Getpid()
+	children := map[int][]process{}
+	self := os.Getpid()
 	sessions := map[int]bool{g.leader: true}
 	for _, p := range all {
 		children[p.parent] = append(children[p.parent], p)

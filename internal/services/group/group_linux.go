@@ -165,7 +165,8 @@ func (g *Group) Add(pid int) error {
 			if moved[p.pid] {
 				continue
 			}
-			moved[p.pid], more = true, true
+			moved[p.pid] = true
+			more = true
 			if err := g.write("cgroup.procs", strconv.Itoa(p.pid)); err != nil && !errors.Is(err, unix.ESRCH) {
 				return fmt.Errorf("move process %d: %w", p.pid, err)
 			}
@@ -309,7 +310,8 @@ func (g *Group) thaw() error {
 		return g.write("freezer.state", "THAWED")
 	}
 	// Use the saved list, because scanning /proc would take longer than the rest of a wakeup.
-	all, err := g.frozen, error(nil)
+	all := g.frozen
+	err := error(nil)
 	g.frozen = nil
 	if all == nil {
 		all, err = g.family()

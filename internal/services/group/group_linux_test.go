@@ -108,7 +108,8 @@ func TestFrozenGroupUsesNoCPU(t *testing.T) {
 			if err := g.Freeze(); err != nil {
 				t.Fatal(err)
 			}
-			begin, frozen := time.Now(), g.CPU()
+			begin := time.Now()
+			frozen := g.CPU()
 			for time.Since(begin) < 10*time.Millisecond {
 				if now := g.CPU(); now-frozen > time.Millisecond { // the last time slice may be accounted late
 					t.Fatalf("the frozen group used %v of CPU time, want at most 1ms", now-frozen)
@@ -343,7 +344,8 @@ func TestWithoutPrivileges(t *testing.T) {
 		t.Skip("needs root to drop privileges")
 	}
 	c := exec.Command("/proc/self/exe", "-test.run=Frozen|Kill|Rest", "-test.v")
-	c.Dir, c.SysProcAttr = "/", &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
+	c.Dir = "/"
+	c.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 	out, err := c.CombinedOutput()
 	if err != nil || !strings.Contains(string(out), "--- PASS: TestFrozenGroupUsesNoCPU/signals") {
 		t.Errorf("tests as user 65534: error %v, want success including TestFrozenGroupUsesNoCPU/signals; output:\n%s", err, out)

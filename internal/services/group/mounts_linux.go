@@ -21,7 +21,7 @@ func dirOf(root, process string, kind Kind) (string, error) {
 	own := ""
 	for line := range strings.Lines(string(text)) { // number:controllers:/path
 		f := strings.SplitN(strings.TrimSpace(line), ":", 3)
-		if len(f) == 3 && (kind == Unified && f[0] == "0" && f[1] == "" || kind == Freezer && has(f[1], "freezer")) {
+		if len(f) == 3 && ((kind == Unified && f[0] == "0" && f[1] == "") || (kind == Freezer && has(f[1], "freezer"))) {
 			own = f[2]
 		}
 	}
@@ -30,8 +30,9 @@ func dirOf(root, process string, kind Kind) (string, error) {
 	}
 	for line := range strings.Lines(string(text)) { // id parent device root mountpoint options [fields] - type source options
 		head, tail, _ := strings.Cut(strings.TrimSpace(line), " - ")
-		f, t := strings.Fields(head), strings.Fields(tail)
-		if own == "" || len(f) < 5 || len(t) < 3 || !(kind == Unified && t[0] == "cgroup2" || kind == Freezer && t[0] == "cgroup" && has(t[2], "freezer")) {
+		f := strings.Fields(head)
+		t := strings.Fields(tail)
+		if own == "" || len(f) < 5 || len(t) < 3 || !((kind == Unified && t[0] == "cgroup2") || (kind == Freezer && t[0] == "cgroup" && has(t[2], "freezer"))) {
 			continue
 		}
 		// A container may have only its own subtree mounted, while its cgroup path still starts at

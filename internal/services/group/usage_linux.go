@@ -23,7 +23,8 @@ func (g *Group) CPU() time.Duration {
 		}
 	}
 	pids, _ := g.processes()
-	now, sum := map[int]time.Duration{}, time.Duration(0)
+	now := map[int]time.Duration{}
+	sum := time.Duration(0)
 	for _, pid := range pids {
 		now[pid] = cpuOf(pid)
 		sum += now[pid]

@@ -33,7 +33,8 @@ func (c *calls) bind(call *notification) bool {
 			b.Replaced = listenAt(own.fd, address)
 		}
 		if errors.Is(b.Problem, ErrUnused) {
-			b.Problem, b.Unused = nil, address.Addr()
+			b.Problem = nil
+			b.Unused = address.Addr()
 			c.unused[own.cookie] = unix.Bind(own.fd, sockaddr(netip.AddrPortFrom(loopback(address.Addr()), 0))) == nil
 		}
 		c.reportBind(b)
@@ -90,7 +91,8 @@ func (c *calls) replace(call *notification, own tcpSocket, listener int, ip neti
 	if err := ioctl(c.fd, notifyAdd, unsafe.Pointer(&add)); err != nil {
 		return err
 	}
-	c.given[cookie], c.bound[cookie] = own.family, ip
+	c.given[cookie] = own.family
+	c.bound[cookie] = ip
 	return nil
 }
 

@@ -23,14 +23,15 @@ import (
 // first that the program's user may execute.
 func (p Program) find() (string, error) {
 	if p.Dir != "" {
-		if info, err := os.Stat(p.Dir); errors.Is(err, fs.ErrNotExist) || err == nil && !info.IsDir() {
+		if info, err := os.Stat(p.Dir); errors.Is(err, fs.ErrNotExist) || (err == nil && !info.IsDir()) {
 			return "", fmt.Errorf("%w: %s", ErrNoDirectory, p.Dir)
 		}
 	}
 	if len(p.Command) == 0 || p.Command[0] == "" {
 		return "", fmt.Errorf("%w: the command is empty", ErrNotFound)
 	}
-	name, path := p.Command[0], ""
+	name := p.Command[0]
+	path := ""
 	for _, variable := range p.Environment {
 		if value, ok := strings.CutPrefix(variable, "PATH="); ok {
 			path = value
@@ -52,7 +53,7 @@ func (p Program) find() (string, error) {
 		if err != nil {
 			return "", err
 		}
-		if info, err := os.Stat(file); err != nil && !errors.Is(err, fs.ErrPermission) || err == nil && info.IsDir() {
+		if info, err := os.Stat(file); (err != nil && !errors.Is(err, fs.ErrPermission)) || (err == nil && info.IsDir()) {
 			continue
 		}
 		if p.barrier(file) == "" {
@@ -148,16 +149,19 @@ func (p Program) barrier(path string) string {
 }
 
 func (p Program) mayExecute(info fs.FileInfo) bool {
-	uid, groups := os.Geteuid(), []int{os.Getegid()}
+	uid := os.Geteuid()
+	groups := []int{os.Getegid()}
 	if c := p.Credential; c != nil {
-		uid, groups = int(c.Uid), []int{int(c.Gid)}
+		uid = int(c.Uid)
+		groups = []int{int(c.Gid)}
 		for _, group := range c.Groups {
 			groups = append(groups, int(group))
 		}
 	} else if more, err := os.Getgroups(); err == nil {
 		groups = append(groups, more...)
 	}
-	mode, owner := info.Mode().Perm(), info.Sys().(*syscall.Stat_t)
+	mode := info.Mode().Perm()
+	owner := info.Sys().(*syscall.Stat_t)
 	switch {
 	case uid == 0:
 		return info.IsDir() || mode&0o111 != 0

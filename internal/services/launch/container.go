@@ -25,7 +25,8 @@ type Container struct {
 // Receive reads the single message that a runtime sends on conn. The caller should set a deadline.
 func Receive(conn *net.UnixConn) (Container, error) {
 	const limit = 1 << 20 // the container state includes annotations
-	text, rights := make([]byte, 64<<10), make([]byte, syscall.CmsgSpace(16*4))
+	text := make([]byte, 64<<10)
+	rights := make([]byte, syscall.CmsgSpace(16*4))
 	n, nr, _, _, err := conn.ReadMsgUnix(text, rights)
 	if err != nil {
 		return Container{}, err

@@ -58,7 +58,8 @@ func bundle(t *testing.T, socket string) string {
 
 // runc returns a command that runs a bundle. The container is deleted when the test ends.
 func runc(t *testing.T, bundle string) []string {
-	id, state := fmt.Sprintf("roost-test-%d", time.Now().UnixNano()), t.TempDir()
+	id := fmt.Sprintf("roost-test-%d", time.Now().UnixNano())
+	state := t.TempDir()
 	t.Cleanup(func() {
 		if output, err := exec.Command("runc", "--root", state, "delete", "--force", id).CombinedOutput(); err != nil {
 			t.Errorf("runc delete: %v\n%s", err, output)
@@ -86,7 +87,8 @@ func TestContainerRuntimePassesSeccompDescriptor(t *testing.T) {
 	waiting := sendRequest(t, address(t, listener))
 	command := runc(t, bundle(t, socket.Addr().String()))
 	cmd := exec.Command(command[0], command[1:]...)
-	cmd.Stdout, cmd.Stderr = os.Stderr, os.Stderr
+	cmd.Stdout = os.Stderr
+	cmd.Stderr = os.Stderr
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}

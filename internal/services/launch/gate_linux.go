@@ -28,9 +28,11 @@ func (c *calls) accept(call *notification, reply *response) bool {
 		if !own.given {
 			return false
 		}
-		errno, delay := unix.EINTR, blockingDelay
+		errno := unix.EINTR
+		delay := blockingDelay
 		if flags, _ := unix.FcntlInt(uintptr(own.fd), unix.F_GETFL, 0); flags&unix.O_NONBLOCK != 0 {
-			errno, delay = unix.EAGAIN, eventLoopDelay
+			errno = unix.EAGAIN
+			delay = eventLoopDelay
 		}
 		if fd, ok := c.handOver(call, probes, delay); ok {
 			reply.Value = int64(fd)
@@ -60,7 +62,8 @@ func (c *calls) handOver(call *notification, probes syscall.Conn, delay int) (fd
 		return 0, false
 	}
 	name := make([]byte, unix.SizeofSockaddrInet6)
-	size, conn := uint32(len(name)), -1
+	size := uint32(len(name))
+	conn := -1
 	raw.Control(func(listener uintptr) {
 		unix.Poll([]unix.PollFd{{Fd: int32(listener), Events: unix.POLLIN}}, delay)
 		n, _, errno := unix.Syscall6(unix.SYS_ACCEPT4, listener, uintptr(unsafe.Pointer(&name[0])), uintptr(unsafe.Pointer(&size)),

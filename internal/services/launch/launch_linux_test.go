@@ -45,7 +45,8 @@ func only(listener *os.File) func(Family) (syscall.Conn, error) {
 }
 
 func TestListenerInheritsProgramsSocketOptions(t *testing.T) {
-	listener, fresh := newListener(t, IPv4), newListener(t, IPv4)
+	listener := newListener(t, IPv4)
+	fresh := newListener(t, IPv4)
 	got := run(t, Program{Command: helper("options"), Port: port, Listener: only(listener)})
 	if want := "nonblocking true closes true\n60000 <nil>\n1 <nil>\n3 <nil>\n16 <nil>\n"; got != want {
 		t.Errorf("the program's socket flags and options:\n%swant:\n%s", got, want)
@@ -201,7 +202,8 @@ func TestStartErrorsSuggestAFix(t *testing.T) {
 			"not allowed: user nobody may not enter DIR/closed, which leads to DIR/closed/true"},
 	} {
 		if test.p.Credential != nil && os.Geteuid() != 0 {
-			test.kind, test.want = ErrNotAllowed, "not allowed: only root can start a program as user nobody"
+			test.kind = ErrNotAllowed
+			test.want = "not allowed: only root can start a program as user nobody"
 		}
 		test.p.Listener = only(nil)
 		_, err := Start(test.p)

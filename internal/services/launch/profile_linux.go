@@ -58,6 +58,7 @@ func Profile(podman bool, path string, p Program) ([]byte, error) {
 		}
 		kept = append(kept, rule)
 	}
-	profile["syscalls"], profile["listenerPath"] = kept, path
+	profile["syscalls"] = kept
+	profile["listenerPath"] = path
 	return json.Marshal(profile)
 }

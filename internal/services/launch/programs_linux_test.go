@@ -28,10 +28,12 @@ const (
 // newListener returns a listener on a free loopback port. It disables MPTCP, which Go enables by default.
 func newListener(t *testing.T, f Family) *os.File {
 	t.Helper()
-	network, address := "tcp", "[::1]:0"
+	network := "tcp"
+	address := "[::1]:0"
 	switch f {
 	case IPv4:
-		network, address = "tcp4", "127.0.0.1:0"
+		network = "tcp4"
+		address = "127.0.0.1:0"
 	case IPv6Only:
 		network = "tcp6"
 	}
@@ -192,7 +194,8 @@ func TestProgramsServeQueuedClients(t *testing.T) {
 }
 
 func testWaiting(t *testing.T, command func(*testing.T, string) []string, families []Family, hidePort bool, user *syscall.Credential) {
-	listeners, waiting := map[Family]*os.File{}, []net.Conn{}
+	listeners := map[Family]*os.File{}
+	waiting := []net.Conn{}
 	for _, f := range families {
 		listeners[f] = newListener(t, f)
 		for range 20 {
@@ -213,7 +216,7 @@ func testWaiting(t *testing.T, command func(*testing.T, string) []string, famili
 		Bound: func(b Bind) {
 			mu.Lock()
 			defer mu.Unlock()
-			ready = ready || b.Port == port && b.Given && b.Listens
+			ready = ready || (b.Port == port && b.Given && b.Listens)
 			if b.Problem != nil {
 				t.Errorf("Bind.Problem = %v, want nil", b.Problem)
 			}

@@ -90,7 +90,8 @@ var options = []option{
 // copy copies the option if its value differs. It does nothing if the option is unsupported, as
 // some are on MPTCP sockets, on old kernels, or in the other address family.
 func (o option) copy(to, from int) {
-	wanted, is := o.get(from), o.get(to)
+	wanted := o.get(from)
+	is := o.get(to)
 	if wanted == nil || is == nil || bytes.Equal(wanted, is) {
 		return
 	}

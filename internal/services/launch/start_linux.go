@@ -44,7 +44,8 @@ func Start(p Program) (*Process, error) {
 		attr.Env = []string{} // nil would inherit our environment
 	}
 	if p.Group != nil {
-		attr.Sys.UseCgroupFD, attr.Sys.CgroupFD = true, int(p.Group.Fd())
+		attr.Sys.UseCgroupFD = true
+		attr.Sys.CgroupFD = int(p.Group.Fd())
 		defer runtime.KeepAlive(p.Group)
 	}
 

@@ -58,4 +58,7 @@ func (b *Backlog) noteResponse(now int64, took time.Duration, ahead int) {
 	b.lastSlow = now
 }
 
-func (b *Backlog) endRun() { b.firstSlow, b.lastSlow = 0, 0 }
+func (b *Backlog) endRun() {
+	b.firstSlow = 0
+	b.lastSlow = 0
+}

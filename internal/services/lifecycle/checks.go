@@ -168,7 +168,7 @@ func (m *Machine) passed() {
 func (m *Machine) judgeChecks(e Observed) {
 	c := &m.Checks
 	silent := c.Error == ""
-	if c.Count == 0 || silent && !m.past(max(c.Began, m.Since), checkPause) { // it may just have thawed
+	if c.Count == 0 || (silent && !m.past(max(c.Began, m.Since), checkPause)) { // it may just have thawed
 		return
 	}
 	c.MissedAt = max(c.MissedAt, c.Began)
@@ -201,8 +201,10 @@ func (m *Machine) computes() bool {
 
 // isBeyondRecovery reports whether a failing program should be stopped.
 func (m *Machine) isBeyondRecovery(e Observed) bool {
-	c, p := &m.Checks, &m.Progress
-	silent, awaited := c.Error == "", e.Awaited > 0
+	c := &m.Checks
+	p := &m.Progress
+	silent := c.Error == ""
+	awaited := e.Awaited > 0
 	useless := max(c.Since, m.Since, p.AnsweredAt) // since then, it has served neither a check nor a client
 	switch {
 	case c.Shunned:

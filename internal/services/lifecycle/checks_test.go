@@ -34,13 +34,16 @@ func TestProgramThatFailsItsChecks(t *testing.T) {
 		"alone returns errors":     {error: "status 503", shunned: true, reported: 10 * time.Second, ended: 15 * time.Minute, mostChecks: 180},
 		"the same, with a stream":  {error: "status 503", shunned: true, answers: true, reported: 10 * time.Second, ended: never, mostChecks: 720},
 	} {
-		m, began := &Machine{}, int64(time.Hour)
+		m := &Machine{}
+		began := int64(time.Hour)
 		m.Step(began, Wanted{Service: core.Service{ID: "shop", Port: 3000, Min: 1, Max: 1, Ready: core.Readiness{HTTP: "/up"}}})
 		m.Step(began, Listening{Instance: 1, Port: 3000})
 		var reported, ended time.Duration
-		checks, hung := 0, false
+		checks := 0
+		hung := false
 		for at := first; at <= time.Hour && ended == never; at = time.Duration(m.Next - began) {
-			now, seen := began+int64(at), test.seen
+			now := began + int64(at)
+			seen := test.seen
 			if checks == 0 {
 				seen = Observed{LastArrival: now}
 			}
@@ -97,13 +100,17 @@ func TestProgramWhoseClientsGiveUpIsStopped(t *testing.T) {
 		"has some slow pages":            {stuckEvery: 10},
 		"closes after each of its pages": {stuckEvery: 2, closesFirst: true},
 	} {
-		m, began := &Machine{}, int64(time.Hour)
+		m := &Machine{}
+		began := int64(time.Hour)
 		m.Step(began, Wanted{Service: core.Service{ID: "shop", Port: 3000, Min: 1, Max: 1, Listeners: c.listeners, GetsRawTCP: c.rawTCP, Ready: core.Readiness{HTTP: "/up"}}})
 		m.Step(began, Listening{Instance: 1, Port: 3000})
 		for n := 1; m.State == Running && m.Next < began+int64(time.Hour); n++ {
 			seen := Observed{LastArrival: m.Next, Processes: 1, ClosedFirst: c.closesFirst}
 			if n%c.stuckEvery == 0 {
-				seen.Open, seen.Unanswered, seen.Awaited, seen.Stuck = 1, 1, 1, 1
+				seen.Open = 1
+				seen.Unanswered = 1
+				seen.Awaited = 1
+				seen.Stuck = 1
 			}
 			m.Step(m.Next, seen)
 		}
@@ -114,7 +121,8 @@ func TestProgramWhoseClientsGiveUpIsStopped(t *testing.T) {
 }
 
 func TestSlowCheckTakesLittleOfAProgramsTime(t *testing.T) {
-	m, began := &Machine{}, int64(time.Hour)
+	m := &Machine{}
+	began := int64(time.Hour)
 	m.Step(began, Wanted{Service: core.Service{ID: "shop", Port: 3000, Min: 1, Max: 1, Ready: core.Readiness{HTTP: "/up"}}})
 	m.Step(began, Listening{Instance: 1, Port: 3000})
 	var spent time.Duration
@@ -172,11 +180,11 @@ func TestSpareThatNeverGetsReadyStopsWhenItIsNotNeeded(t *testing.T) {
 			if m.Next != 0 && now >= m.Next && slices.Contains(m.Step(now, Tick{}), Action(Observe{})) {
 				m.Step(now, Observed{Waiting: c.queued})
 			}
-			if m.State == Ending || m.State == Starting && c.exits {
+			if m.State == Ending || (m.State == Starting && c.exits) {
 				m.Step(now, Ended{Instance: m.Instance, Status: 1})
 			}
 		}
-		if m.State != c.want || m.State == Stopped && m.Problem != "" {
+		if m.State != c.want || (m.State == Stopped && m.Problem != "") {
 			t.Errorf("a spare that %s is %v with the problem %q; want %v, and no problem if stopped", name, m.State, m.Problem, c.want)
 		}
 	}
@@ -201,7 +209,8 @@ func failing(want string) expectation {
 }
 
 func TestChecksAreNotRepeatedWithoutNeed(t *testing.T) {
-	check, passed := Check{Instance: 1}, running(withCheck, beginsCheck, checkPasses)
+	check := Check{Instance: 1}
+	passed := running(withCheck, beginsCheck, checkPasses)
 	checkScenarios(t, map[string]scenario{
 		"client right after a pass":  {passed, steps{seconds(1), visit}, does(0, check)},
 		"recheck without a response": {passed, steps{Recheck{}, idleFor(30 * time.Second)}, does(1, check)},
@@ -212,8 +221,10 @@ func TestChecksAreNotRepeatedWithoutNeed(t *testing.T) {
 }
 
 func TestStatusShowsHowAProgramFailsItsChecks(t *testing.T) {
-	up, failed := running(withCheck), running(withCheck, failsChecks)
-	byError, bySilence := failing("fails its check: status 503"), failing("does not respond to GET /up")
+	up := running(withCheck)
+	failed := running(withCheck, failsChecks)
+	byError := failing("fails its check: status 503")
+	bySilence := failing("does not respond to GET /up")
 	computed := Observed{CheckQueued: true, CPU: time.Second}
 	checkScenarios(t, map[string]scenario{
 		"errors":                               {up, failsChecks, byError},

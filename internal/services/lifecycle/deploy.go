@@ -191,10 +191,11 @@ func markStale(all Instances, stale bool) {
 
 func (d *Deployment) wanted(all Instances, s core.Service) {
 	current, _ := all.Machines()
-	first, old := current[0], d.Service
+	first := current[0]
+	old := d.Service
 	d.Service = s
 	hasNewAddress := first.Gone || old.ID == "" || !slices.Equal(old.Listeners, s.Listeners)
-	if hasNewAddress || !d.overlaps(first) && len(s.DependsOn) == 0 {
+	if hasNewAddress || (!d.overlaps(first) && len(s.DependsOn) == 0) {
 		d.stopFirst(all)
 		return
 	}
@@ -262,7 +263,8 @@ func (d *Deployment) Advance(now int64, all Instances) {
 	}
 	for d.Phase == Replacing {
 		current, successor := all.Machines()
-		first, old := current[0], d.nextToReplace(current, successor)
+		first := current[0]
+		old := d.nextToReplace(current, successor)
 		switch {
 		case old == nil:
 			d.end(all)

@@ -203,7 +203,8 @@ func TestStoppedServiceTestsAVersionOnlyAfterAFailure(t *testing.T) {
 
 func TestOnlyFailuresOfANewVersionCountAsAFailedDeployment(t *testing.T) {
 	stopFirst := core.Service{Deploy: core.StopFirst}
-	inPlace, cannotStart := Wanted{version("v2", stopFirst)}, toFirst{steps{Waiting{}, crashes}}
+	inPlace := Wanted{version("v2", stopFirst)}
+	cannotStart := toFirst{steps{Waiting{}, crashes}}
 	replaced := steps{inPlace, toFirst{drainsAndExits}}
 	checkDeployments(t, map[string]deployment{
 		"first failure may be excused": {steps{triesV2, toSuccessor{crashes}}, "v1 running, pending"},
@@ -245,7 +246,8 @@ func TestOutdatedInstanceKeepsItsProgramAndGetsOtherSettings(t *testing.T) {
 }
 
 func TestFailureOfOneMemberProtectsAStoppedOne(t *testing.T) {
-	failed, stopped := newFleet(v1, 1), newFleet(v1, 1)
+	failed := newFleet(v1, 1)
+	stopped := newFleet(v1, 1)
 	failed.deliver(triesV2, toSuccessor{crashes})
 	stopped.deliver(firstStops, Wanted{v2})
 	was := []Member{failed.Member(failed), stopped.Member(stopped)}

@@ -12,7 +12,8 @@ import (
 func TestStoppedServiceKeepsItsVersionWhenAFailedOneIsTriedAgain(t *testing.T) {
 	s := newSite(0)
 	s.calm = false
-	s.shop.Min, s.shop.Stop = 0, 5*time.Second
+	s.shop.Min = 0
+	s.shop.Stop = 5 * time.Second
 	s.configure()
 	s.connect()
 	s.wait(4*time.Second, 0)
@@ -34,7 +35,8 @@ func TestFailedRestartIsNotRetried(t *testing.T) {
 	s.shop.Dir = "bad files"
 	s.configure()
 	s.settle()
-	d, first := &s.members[0].deployment, s.members[0].current[0]
+	d := &s.members[0].deployment
+	first := s.members[0].current[0]
 	s.repaired = false
 	s.command(Restart)
 	s.wait(4*time.Second, 0)
@@ -92,12 +94,16 @@ func TestWhichVersionsOverlap(t *testing.T) {
 func TestOrderOfDeployments(t *testing.T) {
 	const now = 100
 	later := Setback{Problem: "exited", RetryAt: now + 1}
-	stopped, serving := Member{Phase: Queued, Overlaps: true}, Member{Phase: Queued, Overlaps: true, Serves: true}
+	stopped := Member{Phase: Queued, Overlaps: true}
+	serving := Member{Phase: Queued, Overlaps: true, Serves: true}
 	service := func(id core.ServiceID, m Member, dependsOn ...core.ServiceID) Member {
-		m.ID, m.Group, m.DependsOn = id, id, dependsOn
+		m.ID = id
+		m.Group = id
+		m.DependsOn = dependsOn
 		return m
 	}
-	shop, single := service("shop", serving, "db"), service("shop", Member{Phase: Queued, Serves: true}, "db")
+	shop := service("shop", serving, "db")
+	single := service("shop", Member{Phase: Queued, Serves: true}, "db")
 	restarts := service("db", Member{Restarts: true})
 	shopIn := func(p Phase, s Setback) Member {
 		return service("shop", Member{Phase: p, Overlaps: true, Serves: true, Setback: s}, "db")
@@ -142,7 +148,8 @@ func TestOrderOfDeployments(t *testing.T) {
 }
 
 func TestRestartDuringARetryDoesNotReportTheEarlierFailure(t *testing.T) {
-	m, d := &Machine{}, Deployment{InPlace: true}
+	m := &Machine{}
+	d := Deployment{InPlace: true}
 	m.Step(1, Wanted{Service: core.Service{ID: "chat", Port: 3000, Min: 1, Max: 1}})
 	m.Step(2, Ended{Instance: 1, Status: 1})
 	m.Step(m.Next, Tick{})

@@ -72,7 +72,7 @@ func (m *Machine) problem(format string, args ...any) {
 // slowStartAt returns when reportSlowStart is due, or 0.
 func (m *Machine) slowStartAt() int64 {
 	switch {
-	case m.Late && (m.Pooled() || m.past(m.Since, listenTime) && m.Refusing):
+	case m.Late && (m.Pooled() || (m.past(m.Since, listenTime) && m.Refusing)):
 		return 0
 	case m.Other != 0 && !m.Late:
 		return m.Since + int64(wrongPortTime)
@@ -109,7 +109,7 @@ func (m *Machine) listenerHasItsPort() bool {
 }
 
 func (m *Machine) failed(e Failed) {
-	if e.Instance != m.Instance || m.State != Starting && m.State != Ending {
+	if e.Instance != m.Instance || (m.State != Starting && m.State != Ending) {
 		return
 	}
 	if e.Again {
@@ -155,7 +155,7 @@ func (m *Machine) ended(e Ended) {
 // afterExit moves to the next state once all processes of the instance have exited.
 func (m *Machine) afterExit() {
 	switch {
-	case m.Gone || m.Then == ThenStop && !m.alwaysRuns():
+	case m.Gone || (m.Then == ThenStop && !m.alwaysRuns()):
 		m.stopped()
 	case m.Then == ThenPause && m.Pause == 0:
 		m.endPause()
@@ -169,7 +169,7 @@ func (m *Machine) afterExit() {
 // restartsItself reports whether a failed program starts again without a client. A program that could not
 // start does, so that its clients are refused at once until it listens, unless it would evict another.
 func (m *Machine) restartsItself() bool {
-	return m.alwaysRuns() || m.Listened == 0 && len(m.Service.Exclusive) == 0
+	return m.alwaysRuns() || (m.Listened == 0 && len(m.Service.Exclusive) == 0)
 }
 
 // endPause ends the backoff.
@@ -251,11 +251,14 @@ func (m *Machine) listening(e Listening) {
 	}
 	if e.Port != m.Service.Port {
 		if !m.Late || m.Other == 0 { // keep the latest, since debug and metrics ports open first
-			m.Other, m.Late = e.Port, false
+			m.Other = e.Port
+			m.Late = false
 		}
 		return
 	}
-	m.Listened, m.Active, m.Problem = m.now, m.now, ""
+	m.Listened = m.now
+	m.Active = m.now
+	m.Problem = ""
 	m.Traffic = m.now
 	m.SpareAt = 0
 	m.resetChecks()

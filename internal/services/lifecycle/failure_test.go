@@ -9,7 +9,8 @@ import (
 
 // Turns sends ticks before they are due.
 func TestSlowStartIsReportedOnlyWhenItIsDue(t *testing.T) {
-	samePort, otherPort := asShop(core.Service{Listeners: []string{":3000"}}), Listening{Port: 8080}
+	samePort := asShop(core.Service{Listeners: []string{":3000"}})
+	otherPort := Listening{Port: 8080}
 	late := idleFor(time.Minute)
 	checkScenarios(t, map[string]scenario{
 		"no port yet":                    {starting(samePort, seconds(59)), Tick{}, logsNothing},
@@ -33,7 +34,8 @@ func TestLateEventsOfAProgramAreIgnored(t *testing.T) {
 }
 
 func TestFailedStartIsRepeatedAtOnceOnlyWithOtherSettings(t *testing.T) {
-	again, relay := Failed{Why: "no cgroup", Again: true}, Failed{Why: "static binary", Relay: true}
+	again := Failed{Why: "no cgroup", Again: true}
+	relay := Failed{Why: "static binary", Relay: true}
 	checkScenarios(t, map[string]scenario{
 		"other settings":                {starting(onDemand), again, does(1, Start{Instance: 2})},
 		"the cause is logged":           {starting(onDemand), again, logs(1, "no cgroup")},
@@ -71,7 +73,8 @@ func TestCrashIsReportedOnce(t *testing.T) {
 }
 
 func TestBackoffEndsWhenTheCauseMayBeGone(t *testing.T) {
-	paused, shortest := starting(permanent, crashes), logs(1, "restarting in 1 s")
+	paused := starting(permanent, crashes)
+	shortest := logs(1, "restarting in 1 s")
 	checkScenarios(t, map[string]scenario{
 		"wake":                     {paused, steps{Wake, crashes}, shortest},
 		"restart":                  {paused, steps{Restart, crashes}, shortest},

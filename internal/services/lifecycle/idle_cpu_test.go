@@ -10,7 +10,8 @@ import (
 
 func TestProgramThatPollsStopsOnlyBelowIdleCPU(t *testing.T) {
 	for idleCPU, runs := range map[int]bool{0: true, 5: true, 7: false} {
-		m, began := &Machine{}, int64(time.Hour)
+		m := &Machine{}
+		began := int64(time.Hour)
 		m.Step(began, Wanted{Service: core.Service{ID: "shop", Port: 3000, Max: 1, Stop: 5 * time.Second, IdleCPU: idleCPU}})
 		m.Step(began, Waiting{})
 		m.Step(began, Listening{Instance: 1, Port: 3000})

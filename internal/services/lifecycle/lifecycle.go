@@ -138,7 +138,8 @@ const (
 
 // Step processes an event and returns the actions to perform, in order.
 func (m *Machine) Step(now int64, e Event) []Action {
-	m.now, m.acts = now, nil
+	m.now = now
+	m.acts = nil
 	switch e := e.(type) {
 	case Wanted:
 		m.wanted(e.Service)
@@ -152,7 +153,8 @@ func (m *Machine) Step(now int64, e Event) []Action {
 		m.listening(e)
 	case NotReady:
 		if e.Instance == m.Instance && m.State == Starting {
-			m.Other, m.NotReady = 0, e.Why
+			m.Other = 0
+			m.NotReady = e.Why
 		}
 	case Ended:
 		m.ended(e)
@@ -210,10 +212,12 @@ func (m *Machine) wanted(s core.Service) {
 	changed := !sameProgram(old, s) || !slices.Equal(old.Listeners, s.Listeners)
 	isNew := old.ID == "" || m.State == Removed
 	if m.Gone {
-		m.Gone, changed = false, true
+		m.Gone = false
+		changed = true
 	}
 	if changed {
-		m.Held, m.Relayed = false, ""
+		m.Held = false
+		m.Relayed = ""
 		m.refuse(false, 0) // the change may be a fix, so let clients wait for the next start
 	}
 	switch m.State {
@@ -254,7 +258,8 @@ func (m *Machine) handleCommand(a Command) {
 		case Frozen:
 			m.thaw()
 		case Running:
-			m.Active, m.CloseBy = m.now, 0
+			m.Active = m.now
+			m.CloseBy = 0
 		case Draining, Ending:
 			m.Then = ThenStart
 		}
@@ -274,7 +279,8 @@ func (m *Machine) handleCommand(a Command) {
 			m.Then = ThenStop
 		}
 	case Restart:
-		m.Held, m.Relayed = false, ""
+		m.Held = false
+		m.Relayed = ""
 		m.Failures = 0
 		switch m.State {
 		case Stopped, Paused:
@@ -289,9 +295,20 @@ func (m *Machine) handleCommand(a Command) {
 
 func (m *Machine) launch() {
 	m.Instance++
-	m.Listened, m.ObservedAt, m.Open, m.CPU, m.Other, m.CloseBy, m.StopFrom = 0, 0, 0, 0, 0, 0, 0
-	m.Held, m.Fresh, m.Late, m.FreezeFailed = false, false, false, false
-	m.Uploaded, m.KeptUpBy, m.NotReady = 0, "", ""
+	m.Listened = 0
+	m.ObservedAt = 0
+	m.Open = 0
+	m.CPU = 0
+	m.Other = 0
+	m.CloseBy = 0
+	m.StopFrom = 0
+	m.Held = false
+	m.Fresh = false
+	m.Late = false
+	m.FreezeFailed = false
+	m.Uploaded = 0
+	m.KeptUpBy = ""
+	m.NotReady = ""
 	m.Arrival = ""
 	m.Stale = false
 	m.Checks = Checks{}
@@ -317,7 +334,8 @@ func (m *Machine) stopped() {
 }
 
 func (m *Machine) freeze() {
-	m.CloseBy, m.Fresh = 0, true
+	m.CloseBy = 0
+	m.Fresh = true
 	m.enter(Frozen)
 	m.do(Freeze{}, Observe{})
 }

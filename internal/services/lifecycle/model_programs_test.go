@@ -78,14 +78,15 @@ func (s *site) accept(v *member) {
 	if v.queued == 0 {
 		return
 	}
-	open := slices.DeleteFunc(slices.Clone(v.current), func(m *Machine) bool { return m.State != Running || m.Shunned() && len(v.current) > 1 })
+	open := slices.DeleteFunc(slices.Clone(v.current), func(m *Machine) bool { return m.State != Running || (m.Shunned() && len(v.current) > 1) })
 	if len(open) > 0 {
 		p := s.processOf(open[s.r.IntN(len(open))])
 		v.queued = 0
 		v.lastArrival = s.now + 1 // after the observations of this moment
 		r := &request{sentAt: s.now, takes: s.r.Int64N(int64(longestRequest)) >> s.r.IntN(8)}
 		if p.streams && s.r.IntN(10) == 0 {
-			r.isStream, r.takes = true, forever
+			r.isStream = true
+			r.takes = forever
 		}
 		p.queue = append(p.queue, r)
 	} else if v.watched {
@@ -98,7 +99,7 @@ func (s *site) accept(v *member) {
 func (s *site) sendCheck(p *process) {
 	s.checkCheck(p)
 	r := &request{isCheck: true}
-	if s.outage == checksHang || p.losesChecks && p.lastCheckPassed && s.r.IntN(10) == 0 {
+	if s.outage == checksHang || (p.losesChecks && p.lastCheckPassed && s.r.IntN(10) == 0) {
 		r.takes = forever
 	}
 	p.checkedAt = s.now

@@ -59,7 +59,9 @@ func (v *member) step(m *Machine, e Event) {
 }
 
 func alwaysOn(s core.Service) core.Service {
-	s.Min, s.Max, s.Stop = 1, 1, 0
+	s.Min = 1
+	s.Max = 1
+	s.Stop = 0
 	return s
 }
 

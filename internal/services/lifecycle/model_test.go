@@ -61,7 +61,9 @@ func newSite(seed uint64) *site {
 			s.shop.Deploy = core.StopFirst
 		case 1:
 			members = 1
-			s.shop.Group, s.shop.Min, s.shop.Max = "", min(s.shop.Min, 1), 1
+			s.shop.Group = ""
+			s.shop.Min = min(s.shop.Min, 1)
+			s.shop.Max = 1
 		}
 	}
 	s.database = &member{site: s, current: []*Machine{{}}}
@@ -180,7 +182,7 @@ func (s *site) disturb() {
 // settle waits until only the configured version runs, and no client waits for a start.
 func (s *site) settle() {
 	unsettled := func(v *member) bool {
-		changes := func(m *Machine) bool { return !m.Serves() && m.State != Stopped || m.Service.Dir != s.shop.Dir }
+		changes := func(m *Machine) bool { return (!m.Serves() && m.State != Stopped) || m.Service.Dir != s.shop.Dir }
 		return v.queued > 0 || v.deployment.Phase != Deployed || slices.ContainsFunc(v.all(), changes)
 	}
 	for began := s.now; s.bad == "" && slices.ContainsFunc(s.members, unsettled); s.wait(modelStep, 0) {

@@ -35,10 +35,11 @@ type Member struct {
 // Member returns the input for Order.
 func (d *Deployment) Member(all Instances) Member {
 	current, successor := all.Machines()
-	s, first := &d.Service, current[0]
-	starts := first.State == Starting && !first.Late || first.AwaitsTurn
+	s := &d.Service
+	first := current[0]
+	starts := (first.State == Starting && !first.Late) || first.AwaitsTurn
 	return Member{ID: s.ID, Group: cmp.Or(s.Group, s.ID), DependsOn: s.DependsOn, Phase: d.Phase, Setback: d.Setback,
-		Overlaps: d.overlaps(first), Serves: first.Serves(), Restarts: first.IsStopping() || starts && first.Problem == "",
+		Overlaps: d.overlaps(first), Serves: first.Serves(), Restarts: first.IsStopping() || (starts && first.Problem == ""),
 		Overdue: successor != nil && successor.Late}
 }
 
@@ -143,7 +144,7 @@ type dependencies struct {
 func (d dependencies) holdUp(now int64, m *Member) bool {
 	below := d.below(m)
 	awaitsRestart := m.Excused && now < m.RetryAt
-	return below == deploying || below == restarting && awaitsRestart
+	return below == deploying || (below == restarting && awaitsRestart)
 }
 
 // excuse reports whether the failure of a successor may be due to a dependency, and so does not count.

@@ -65,7 +65,8 @@ func (m *Machine) CountsUnconfirmedVisits() bool {
 func (m *Machine) noteProgress(e Observed, previous int64) {
 	p := &m.Progress
 	backlog := e.Unanswered + e.Waiting
-	grew, shrank := backlog > p.Backlog, backlog < p.Backlog
+	grew := backlog > p.Backlog
+	shrank := backlog < p.Backlog
 	p.Backlog = backlog
 	if p.Fewest == 0 || e.Processes < p.Fewest {
 		p.Fewest = e.Processes

@@ -24,7 +24,8 @@ func TestProgramHangsOnlyIfItsClientsMakeNoProgress(t *testing.T) {
 	shared := withCheck
 	shared.Listeners = []string{":80"}
 	silent := running(withCheck, ignoresChecks)
-	one, two := Observed{Unanswered: 1}, Observed{Unanswered: 2}
+	one := Observed{Unanswered: 1}
+	two := Observed{Unanswered: 2}
 	comesAndGoes := observations(one, Observed{Unanswered: 1, LastArrival: justNow})
 	giveUp := observations(stuckVisit, stuckVisit, stuckVisit)
 	checkScenarios(t, map[string]scenario{

@@ -25,9 +25,15 @@ func (m *Machine) seen(e Observed) {
 		m.endIdleSpare(e)
 		return
 	}
-	open, cpu, since := m.Open, m.CPU, max(m.ObservedAt, m.Since)
-	first, uploaded := m.ObservedAt == 0, e.Uploaded-min(m.Uploaded, e.Uploaded)
-	m.Open, m.CPU, m.Uploaded, m.ObservedAt = e.Open, e.CPU, e.Uploaded, m.now
+	open := m.Open
+	cpu := m.CPU
+	since := max(m.ObservedAt, m.Since)
+	first := m.ObservedAt == 0
+	uploaded := e.Uploaded - min(m.Uploaded, e.Uploaded)
+	m.Open = e.Open
+	m.CPU = e.CPU
+	m.Uploaded = e.Uploaded
+	m.ObservedAt = m.now
 	m.noteProgress(e, since)
 	if e.Needed {
 		e.LastByte = m.now
@@ -49,7 +55,8 @@ func (m *Machine) seen(e Observed) {
 			return
 		}
 		if arrived || e.Open < open { // the last bytes of a closed connection leave no timestamp
-			m.Traffic, m.Active = m.now, m.now
+			m.Traffic = m.now
+			m.Active = m.now
 		} else if e.LastByte > m.Traffic+int64(tickTime) {
 			m.Traffic = e.LastByte
 		}
@@ -159,7 +166,8 @@ func (m *Machine) asleep(e Observed) {
 func (m *Machine) closing(e Observed, arrived bool) {
 	switch {
 	case arrived || m.owesResponse(e):
-		m.CloseBy, m.Active = 0, m.now
+		m.CloseBy = 0
+		m.Active = m.now
 	case e.Open == 0:
 		m.CloseBy = 0
 		m.log(false, "idle for %s; stopping", human.DurationRounded(time.Duration(m.now-m.Active)))
@@ -198,18 +206,19 @@ func (m *Machine) stopAt() int64 {
 
 // checkInterval returns how often to check a running instance, or 0 if nothing depends on that.
 func (m *Machine) checkInterval() time.Duration {
-	freeze, stop := m.freezeAfter(), m.Service.Stop
+	freeze := m.freezeAfter()
+	stop := m.Service.Stop
 	switch {
 	case m.Progress.Unconfirmed.Stuck > 0 && m.CloseBy == 0:
 		return stuckCheckInterval
-	case m.alwaysRuns() || freeze == 0 && stop == 0:
+	case m.alwaysRuns() || (freeze == 0 && stop == 0):
 		if m.Service.Ready.HTTP != "" {
 			return slowCheckInterval
 		}
 		return 0
 	case m.CloseBy > 0:
 		return drainCheckInterval
-	case freeze == 0 || stop > 0 && stop < freeze:
+	case freeze == 0 || (stop > 0 && stop < freeze):
 		freeze = stop
 	}
 	if m.past(m.Active, freeze) { // open connections keep it awake

@@ -38,7 +38,8 @@ func TestSleepLeavesNoClientWaiting(t *testing.T) {
 
 func TestIdleProgramStopsOnlyWhenItIsDue(t *testing.T) {
 	kept := asShop(core.Service{Min: 1, Freeze: time.Second, Stop: time.Second, Ready: core.Readiness{HTTP: "/up"}})
-	forGood, forAMinute := running(onDemand, Sleep, Observed{}), running(stopsWhenIdle, Sleep, Observed{})
+	forGood := running(onDemand, Sleep, Observed{})
+	forAMinute := running(stopsWhenIdle, Sleep, Observed{})
 	checkScenarios(t, map[string]scenario{
 		"min keeps it running":  {running(kept), idleFor(time.Minute), is(Running)},
 		"frozen for good":       {forGood, Observed{}, is(Frozen)},
@@ -69,7 +70,9 @@ func TestStatusNamesTheClientThatKeepsAProgramUp(t *testing.T) {
 	keptUpBy := func(want string) expectation {
 		return func(p *player) (string, any, any) { return "KeptUpBy", p.KeptUpBy, want }
 	}
-	up, arrival, recent := running(stopsWhenIdle), Observed{Arrived: true}, keptUpBy("a client connected recently")
+	up := running(stopsWhenIdle)
+	arrival := Observed{Arrived: true}
+	recent := keptUpBy("a client connected recently")
 	checkScenarios(t, map[string]scenario{
 		"known client":               {up, Observed{Arrived: true, Client: "monitor"}, keptUpBy("its last connection came from monitor")},
 		"unknown client":             {up, steps{arrival, seconds(59), Observed{}}, recent},

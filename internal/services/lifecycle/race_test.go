@@ -106,7 +106,8 @@ func (w *world) turn() (next int64) {
 			c.due = w.now + int64(w.r.ExpFloat64()*float64([]time.Duration{time.Microsecond, 10 * time.Millisecond, 3 * time.Second}[w.r.IntN(3)]))
 		}
 		if c.due > 0 && c.due <= w.now {
-			c.due, c.lastSent = 0, w.now
+			c.due = 0
+			c.lastSent = w.now
 		}
 		if idle := max(c.lastReceived, c.lastSent) + w.keepsAlive; c.due == 0 && idle <= w.now {
 			c.closed = true
@@ -158,7 +159,7 @@ func (w *world) seen() (s Observed) {
 // needed reports whether a connection would trigger Watch.
 func (w *world) needed() bool {
 	return slices.ContainsFunc(w.conns, func(c *conn) bool {
-		return !c.closed && c.there <= w.now && (!c.accepted && c.listener == w.next || w.runs && c.accepted && c.unread)
+		return !c.closed && c.there <= w.now && ((!c.accepted && c.listener == w.next) || (w.runs && c.accepted && c.unread))
 	})
 }
 
@@ -175,19 +176,26 @@ func (w *world) step(e Event) {
 			if w.runs {
 				w.fail("Start while an instance is still running")
 			}
-			w.runs, w.frozen, w.watched, w.termAt = true, false, false, 0
+			w.runs = true
+			w.frozen = false
+			w.watched = false
+			w.termAt = 0
 			w.listensAt = w.now + int64(w.r.IntN(500))*int64(time.Millisecond)
 		case Freeze:
 			w.frozen = true
 		case Thaw:
-			w.frozen, w.watched = false, false
+			w.frozen = false
+			w.watched = false
 		case Watch:
 			w.watched = true
 		case Divert:
 			w.next++
-			w.watched, w.drainSince = false, w.now
+			w.watched = false
+			w.drainSince = w.now
 		case End:
-			w.frozen, w.watched, w.termAt = false, false, w.now
+			w.frozen = false
+			w.watched = false
+			w.termAt = w.now
 		case Observe:
 			s := w.seen()
 			looked = &s
@@ -216,7 +224,8 @@ func (w *world) die(signal string) {
 			c.listener = w.next
 		}
 	}
-	w.runs, w.killed = false, false
+	w.runs = false
+	w.killed = false
 	w.step(Ended{Instance: w.m.Instance, Signal: signal})
 }
 

@@ -34,7 +34,8 @@ func TestInstanceIsShunnedOnlyIfAnotherPassedWhileItFailed(t *testing.T) {
 		"the other is frozen":              {failed, running(onDemand, Sleep), [2]Event{nil, StandIn{}}},
 		"the other is in backoff":          {failed, starting(onDemand, crashes), [2]Event{nil, StandIn{}}},
 	} {
-		first, other := play(c.first), play(c.other)
+		first := play(c.first)
+		other := play(c.other)
 		got := CompareChecks(max(first.clock, other.clock), []*Machine{first.Machine, other.Machine})
 		if !slices.Equal(got, c.want[:]) {
 			t.Errorf("%s: CompareChecks() = %#v, want %#v", name, got, c.want)
@@ -57,7 +58,8 @@ func TestShunnedInstanceGetsClientsAgainAfterItsExit(t *testing.T) {
 }
 
 func TestSpareThatIsWantedForItselfKeepsStarting(t *testing.T) {
-	spare, unneeded := steps{Wanted{stopsWhenIdle}, StandIn{}}, idleFor(time.Minute)
+	spare := steps{Wanted{stopsWhenIdle}, StandIn{}}
+	unneeded := idleFor(time.Minute)
 	checkScenarios(t, map[string]scenario{
 		"only a spare":              {spare, unneeded, logs(1, "no longer needed as a spare")},
 		"never stops when idle":     {steps{spare, Wanted{onDemand}}, unneeded, is(Starting)},

@@ -84,7 +84,7 @@ func (m *Machine) hasOnlyIdleConnections(e Observed) bool {
 func (m *Machine) drainEnd(e Observed) int64 {
 	end := m.Since + int64(drainTime)
 	streams := m.Pooled() && !m.past(e.LastByte, drainTime) // the engine has closed the idle connections
-	if e.Unanswered > 0 || streams && m.Gone {
+	if e.Unanswered > 0 || (streams && m.Gone) {
 		longer := m.Since + int64(m.stopTimeout())
 		if m.Last {
 			longer = min(longer, m.Deadline-int64(m.stopTimeout()+m.Reserved))
@@ -99,7 +99,8 @@ func (m *Machine) drainEnd(e Observed) int64 {
 
 // end sends SIGTERM.
 func (m *Machine) end() {
-	m.Killed, m.Unready = false, false
+	m.Killed = false
+	m.Unready = false
 	m.enter(Ending)
 	m.do(End{})
 }

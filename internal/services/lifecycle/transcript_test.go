@@ -85,7 +85,8 @@ func (s *stage) play(directives string) string {
 		if len(words) == 0 || words[0][0] == '#' {
 			continue
 		}
-		fields, rest := map[string]string{}, []string{}
+		fields := map[string]string{}
+		rest := []string{}
 		for _, w := range words[1:] {
 			if name, value, ok := strings.Cut(w, "="); ok {
 				fields[name] = value
@@ -146,7 +147,8 @@ func (s *stage) play(directives string) string {
 			s.kernel.Open, s.kernel.Unanswered = num("open", s.kernel.Open), num("unanswered", 0)
 			s.kernel.Waiting, s.kernel.Handshakes = num("waiting", 0), num("handshakes", 0)
 			s.kernel.CPU += dur(fields["cpu"])
-			s.kernel.Uploaded, s.kernel.Client = s.kernel.Uploaded+uint64(num("uploaded", 0)), fields["client"]
+			s.kernel.Uploaded = s.kernel.Uploaded + uint64(num("uploaded", 0))
+			s.kernel.Client = fields["client"]
 			s.kernel.OwnCalls = dur(fields["own-calls"])
 			s.kernel.Arrived = slices.Contains(rest, "arrived")
 			if slices.Contains(rest, "byte") {
@@ -229,7 +231,8 @@ func (s *stage) step(e Event) {
 		seen := s.kernel
 		s.kernel.Arrived = false
 		if s.then != nil {
-			s.kernel, s.then = *s.then, nil
+			s.kernel = *s.then
+			s.then = nil
 		}
 		s.step(seen)
 	}

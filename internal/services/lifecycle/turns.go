@@ -40,7 +40,7 @@ type Turn struct {
 }
 
 func (m *Machine) takesTurns() bool {
-	return len(m.Service.Exclusive) > 0 || m.Service.Deploy == core.StopFirst && m.Service.Group != ""
+	return len(m.Service.Exclusive) > 0 || (m.Service.Deploy == core.StopFirst && m.Service.Group != "")
 }
 
 // start starts the program, at once or in its turn.
@@ -84,7 +84,7 @@ func (m *Machine) turnIsOver(now int64) bool {
 		return since(m.Started) >= longestWait
 	case Running:
 		turn := min(max(turnFactor*time.Duration(m.Listened-m.Started), leastTurn), longestWait)
-		return since(m.Listened) >= turn || m.Open == 0 && time.Duration(m.ObservedAt-m.Traffic) >= quietTime
+		return since(m.Listened) >= turn || (m.Open == 0 && time.Duration(m.ObservedAt-m.Traffic) >= quietTime)
 	}
 	return m.State == Frozen
 }
@@ -95,7 +95,7 @@ func Turns(now int64, all []*Machine) []Event {
 	var order []int
 	stopping := map[core.ServiceID]bool{} // groups with an instance that is being stopped
 	for i, m := range all {
-		if m.AwaitsTurn || m.hasProcesses() && len(m.Service.Exclusive) > 0 {
+		if m.AwaitsTurn || (m.hasProcesses() && len(m.Service.Exclusive) > 0) {
 			order = append(order, i)
 		}
 		if m.IsStopping() && m.Service.Group != "" {

@@ -41,15 +41,19 @@ func (c *contest) add(load time.Duration, exclusive ...string) *rival {
 }
 
 func (c *contest) step(r *rival, e Event) {
-	observes, yields := false, r.Yields
+	observes := false
+	yields := r.Yields
 	for _, a := range r.Step(c.now, e) {
 		switch a.(type) {
 		case Start:
 			if slices.ContainsFunc(c.rivals, func(other *rival) bool { return other.runs && r.excludes(&other.Machine) }) {
 				c.Fatalf("%s starts beside a service that excludes it", r.Service.ID)
 			}
-			r.runs, r.watched, r.diverted = true, false, false
-			r.listensAt, r.endsAt = c.now+int64(r.load), 0
+			r.runs = true
+			r.watched = false
+			r.diverted = false
+			r.listensAt = c.now + int64(r.load)
+			r.endsAt = 0
 			r.starts++
 		case Watch:
 			r.watched = true
@@ -139,8 +143,11 @@ func TestBusyServicesTakeTurnsOfManyRequests(t *testing.T) {
 
 func TestIdleServiceMakesRoomAtOnceAndOthersRunOn(t *testing.T) {
 	c := newContest(t, time.Second)
-	a, other, b := c.add(time.Minute, "gpu0"), c.add(time.Second, "gpu1"), c.add(time.Second, "gpu0")
-	a.queued, other.queued = []int64{c.now}, []int64{c.now}
+	a := c.add(time.Minute, "gpu0")
+	other := c.add(time.Second, "gpu1")
+	b := c.add(time.Second, "gpu0")
+	a.queued = []int64{c.now}
+	other.queued = []int64{c.now}
 	c.run(63*time.Second, func(*rival) {})
 	b.queued = []int64{c.now}
 	c.run(3*time.Second, func(*rival) {})
@@ -152,7 +159,8 @@ func TestIdleServiceMakesRoomAtOnceAndOthersRunOn(t *testing.T) {
 func TestReloadThatAddsExclusionStopsOneService(t *testing.T) {
 	c := newContest(t, time.Second)
 	a, b := c.add(time.Second), c.add(time.Second)
-	a.queued, b.queued = []int64{c.now}, []int64{c.now}
+	a.queued = []int64{c.now}
+	b.queued = []int64{c.now}
 	c.run(5*time.Second, func(*rival) {})
 	for _, r := range c.rivals {
 		of := r.Service
@@ -166,7 +174,8 @@ func TestReloadThatAddsExclusionStopsOneService(t *testing.T) {
 
 func TestServiceThatNeverListensLosesItsTurn(t *testing.T) {
 	c := newContest(t, time.Second)
-	stuck, b := c.add(time.Hour, "gpu"), c.add(time.Second, "gpu")
+	stuck := c.add(time.Hour, "gpu")
+	b := c.add(time.Second, "gpu")
 	stuck.queued = []int64{c.now}
 	c.run(time.Second, func(*rival) {})
 	b.queued = []int64{c.now}
@@ -220,7 +229,8 @@ func TestBrokenExclusiveServiceTakesATurnOnlyForAClient(t *testing.T) {
 }
 
 func TestYieldWaitsOnlyForRequestsInProgress(t *testing.T) {
-	yield, slowRequest := Yield{To: "chat"}, Observed{Open: 1, Unanswered: 1}
+	yield := Yield{To: "chat"}
+	slowRequest := Observed{Open: 1, Unanswered: 1}
 	yielding := running(onDemand, yield, seconds(60))
 	checkScenarios(t, map[string]scenario{
 		"the reason is logged": {running(onDemand), yield, logs(1, "make room for chat")},

@@ -47,8 +47,10 @@ func (p *program) hasFlag(flag int) (has bool) {
 }
 
 func TestArrivalsReportEachShortConnectionOnce(t *testing.T) {
-	p, other := start(t), start(t)
-	a, unrelated := p.watchArrivals(), other.watchArrivals()
+	p := start(t)
+	other := start(t)
+	a := p.watchArrivals()
+	unrelated := other.watchArrivals()
 	defer unrelated.Close()
 	for range 50 {
 		if p.arrived(a) {

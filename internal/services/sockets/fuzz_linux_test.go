@@ -47,7 +47,8 @@ func FuzzSockDiagReply(f *testing.F) {
 			return
 		}
 		var want [][]byte
-		wantMore, wantErr := true, false
+		wantMore := true
+		wantErr := false
 		for _, m := range messages {
 			wantErr = m.Header.Type == unix.NLMSG_ERROR && len(m.Data) >= 4
 			if wantErr || m.Header.Type == unix.NLMSG_DONE {
@@ -69,11 +70,12 @@ func FuzzTCPInfo(f *testing.F) {
 	f.Add([]byte{1}, bytes.Repeat([]byte{7}, 232))
 	f.Add([]byte{}, make([]byte, 104))
 	f.Fuzz(func(t *testing.T, other, raw []byte) {
-		other, raw = other[:min(len(other), 1000)], raw[:min(len(raw), 1000)]
+		other = other[:min(len(other), 1000)]
+		raw = raw[:min(len(raw), 1000)]
 		info := tcpInfo(slices.Concat(attribute(1, other), attribute(inetDiagInfo, raw), attribute(3, other)))
 		var want unix.TCPInfo
 		copy(unsafe.Slice((*byte)(unsafe.Pointer(&want)), unsafe.Sizeof(want)), raw)
-		if usable := len(raw) >= int(unsafe.Offsetof(want.Bytes_retrans)); usable != (info != nil) || usable && *info != want {
+		if usable := len(raw) >= int(unsafe.Offsetof(want.Bytes_retrans)); usable != (info != nil) || (usable && *info != want) {
 			t.Errorf("tcpInfo of %d bytes = %+v, want %+v if they are usable (%v), else nil", len(raw), info, want, usable)
 		}
 	})

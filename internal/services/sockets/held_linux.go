@@ -85,7 +85,8 @@ type activity struct {
 // possibly on other ports. The program's connections to itself do not count as clients.
 func inspect(sockets map[uint32]holder, port uint16, processes []int) activity {
 	type ends struct{ local, remote netip.AddrPort }
-	found, connections := activity{ports: []uint16{port}, listeners: map[uint32]holder{}}, map[ends]*unix.TCPInfo{}
+	found := activity{ports: []uint16{port}, listeners: map[uint32]holder{}}
+	connections := map[ends]*unix.TCPInfo{}
 	eachInode(sockets, func(inode uint32, fd int) {
 		name, _ := unix.Getsockname(fd)
 		if path, ok := name.(*unix.SockaddrUnix); ok {

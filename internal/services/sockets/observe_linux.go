@@ -47,7 +47,8 @@ func Observe(port uint16, processes ...int) (Connections, error) {
 
 // look implements Observe. It also returns the listeners of the processes.
 func look(s Scope) (c Connections, listeners map[uint32]holder, err error) {
-	port, processes := s.Port, s.Processes
+	port := s.Port
+	processes := s.Processes
 	c, all, err := diagnose(port)
 	if err != nil {
 		var e error
@@ -69,7 +70,8 @@ func look(s Scope) (c Connections, listeners map[uint32]holder, err error) {
 			rest := inspect(theirs, port, processes)
 			all = append(all, rest.clients...)
 			listeners = rest.listeners
-			c.Uploaded, uploads = rest.uploaded, rest.uploads
+			c.Uploaded = rest.uploaded
+			uploads = rest.uploads
 		}
 	}
 	if s.Skip != nil {
@@ -127,10 +129,11 @@ func (a *accepted) setTimes(info *unix.TCPInfo) {
 	case info == nil:
 		a.silence = math.MaxInt64
 	case info.Notsent_bytes > 0: // a download that the client has paused
-		a.silence, a.unanswered = 0, true
+		a.silence = 0
+		a.unanswered = true
 	default:
 		a.silence = time.Duration(min(info.Last_data_recv, info.Last_data_sent)) * time.Millisecond
-		a.unanswered = info.Last_data_recv < info.Last_data_sent || info.Bytes_received > 0 && info.Bytes_sent == 0
+		a.unanswered = info.Last_data_recv < info.Last_data_sent || (info.Bytes_received > 0 && info.Bytes_sent == 0)
 	}
 }
 
@@ -138,7 +141,8 @@ func (a *accepted) setTimes(info *unix.TCPInfo) {
 func Waiters(port uint16) (all []Waiter, err error) {
 	err = dumpAll(port, wantedStates, func(answer []byte) bool {
 		var c Connections
-		if c.add(answer[1], binary.NativeEndian.Uint32(answer[68:])); c.Waiting+c.Handshakes > 0 {
+		c.add(answer[1], binary.NativeEndian.Uint32(answer[68:]))
+		if c.Waiting+c.Handshakes > 0 {
 			w := Waiter{IPv4: answer[0] == unix.AF_INET}
 			w.Gone = answer[1] == unix.BPF_TCP_CLOSE_WAIT && binary.NativeEndian.Uint32(answer[56:]) <= 1 // the FIN counts as an unread byte
 			w.Local, w.Client = addresses(answer)
@@ -207,7 +211,8 @@ func diagnose(port uint16) (c Connections, all []accepted, err error) {
 // It returns "" if the client closed first, because only the other order leaves a TIME_WAIT entry.
 func LastClient(port uint16) (client string) {
 	const timeWait, recent, enough = time.Minute, 5 * time.Second, 1000
-	longest, n := timeWait-recent, 0
+	longest := timeWait - recent
+	n := 0
 	dumpAll(port, 1<<unix.BPF_TCP_TIME_WAIT, func(answer []byte) bool {
 		if left := time.Duration(binary.NativeEndian.Uint32(answer[52:])) * time.Millisecond; left > longest {
 			_, remote := addresses(answer)
@@ -227,7 +232,8 @@ func dumpAll(port uint16, states uint32, take func(answer []byte) bool) error {
 		return err
 	}
 	defer unix.Close(fd) // also abandons a partly read response
-	buffer, more := make([]byte, 32<<10), true
+	buffer := make([]byte, 32<<10)
+	more := true
 	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
 		err := dump(fd, family, port, states, buffer, func(answer []byte) bool {
 			more = take(answer)
@@ -248,7 +254,9 @@ func dump(fd int, family byte, port uint16, states uint32, buffer []byte, take f
 	binary.NativeEndian.PutUint16(q[4:], sockDiagByFamily)
 	binary.NativeEndian.PutUint16(q[6:], unix.NLM_F_REQUEST|unix.NLM_F_DUMP)
 	r := q[unix.NLMSG_HDRLEN:]
-	r[0], r[1], r[2] = family, unix.IPPROTO_TCP, 1<<(inetDiagInfo-1)
+	r[0] = family
+	r[1] = unix.IPPROTO_TCP
+	r[2] = 1 << (inetDiagInfo - 1)
 	binary.NativeEndian.PutUint32(r[4:], states)
 	binary.BigEndian.PutUint16(r[8:], port)
 	if err := unix.Sendto(fd, q, 0, &unix.SockaddrNetlink{Family: unix.AF_NETLINK}); err != nil {
@@ -295,7 +303,8 @@ func parseReply(b []byte, take func(answer []byte) bool) (more bool, err error) 
 // fields.
 func tcpInfo(b []byte) *unix.TCPInfo {
 	for len(b) >= 4 {
-		size, kind := int(binary.NativeEndian.Uint16(b)), binary.NativeEndian.Uint16(b[2:])
+		size := int(binary.NativeEndian.Uint16(b))
+		kind := binary.NativeEndian.Uint16(b[2:])
 		if size < 4 || size > len(b) {
 			return nil
 		}

@@ -103,7 +103,8 @@ func start(t *testing.T) *program {
 	ln.Close()
 	c := exec.Command("/proc/self/exe")
 	c.Env = append(os.Environ(), "ROOST_TEST_SERVER=1")
-	c.Stderr, c.ExtraFiles = os.Stderr, []*os.File{f}
+	c.Stderr = os.Stderr
+	c.ExtraFiles = []*os.File{f}
 	if err := c.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -310,7 +311,7 @@ func TestPausedDownloadWakesWhenItsClientReads(t *testing.T) {
 	waittest.For(t, "the download has paused", func() (paused bool) {
 		each(socketsOf([]int{p.process.Pid}), func(fd int) {
 			info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
-			paused = paused || err == nil && info.Notsent_bytes > 0 && info.Last_data_sent > 500
+			paused = paused || (err == nil && info.Notsent_bytes > 0 && info.Last_data_sent > 500)
 		})
 		return paused
 	})
@@ -415,7 +416,8 @@ func TestWithoutPrivileges(t *testing.T) {
 		t.Skip("needs root to drop privileges")
 	}
 	c := exec.Command("/proc/self/exe", "-test.run=Observe|Arrivals|Frozen|Before|Descriptors", "-test.v")
-	c.Dir, c.SysProcAttr = "/", &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
+	c.Dir = "/"
+	c.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: 65534, Gid: 65534}}
 	out, err := c.CombinedOutput()
 	if err != nil || !strings.Contains(string(out), "--- PASS: TestWatcherWakesFrozenProgramOnActivity") {
 		t.Errorf("tests as user 65534: error %v, want success including TestWatcherWakesFrozenProgramOnActivity; output:\n%s", err, out)

@@ -126,7 +126,8 @@ func watchSocket(epoll, fd int, ports map[uint16]bool) error {
 func add(epoll, fd int, mark int32) error {
 	events := uint32(unix.EPOLLIN | unix.EPOLLRDHUP | unix.EPOLLET)
 	if isFull(fd) { // a paused transfer resumes when the other side reads again
-		events, mark = events|unix.EPOLLOUT, mark|writer
+		events = events | unix.EPOLLOUT
+		mark = mark | writer
 	}
 	err := unix.EpollCtl(epoll, unix.EPOLL_CTL_ADD, fd, &unix.EpollEvent{Events: events, Fd: mark})
 	if err == unix.EEXIST { // several processes share the socket
@@ -154,7 +155,8 @@ func (w *Watcher) take(fd int) (any bool) {
 			continue
 		}
 		for _, e := range events[:max(n, 0)] {
-			any, w.woken = true, w.woken || e.Fd&client != 0 || e.Fd&writer != 0 && e.Events&unix.EPOLLOUT != 0
+			any = true
+			w.woken = w.woken || e.Fd&client != 0 || (e.Fd&writer != 0 && e.Events&unix.EPOLLOUT != 0)
 		}
 		if n < len(events) {
 			return any

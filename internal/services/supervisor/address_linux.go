@@ -202,7 +202,7 @@ func (a *address) take(sockets []*socket, getsConnections bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	for _, s := range sockets {
-		if s.getsConnections != getsConnections && (!getsConnections || s.left == 0 && !s.released) {
+		if s.getsConnections != getsConnections && (!getsConnections || (s.left == 0 && !s.released)) {
 			s.getsConnections = getsConnections
 			a.spread(s.family)
 		}
@@ -235,7 +235,8 @@ func (a *address) replace(old *socket) error {
 	if err != nil {
 		return err
 	}
-	old.left, old.getsConnections = now(), false
+	old.left = now()
+	old.getsConnections = false
 	a.add(s)
 	a.spread(s.family)
 	return nil
@@ -291,7 +292,8 @@ func (a *address) release() (listeners []protocol.Listener) {
 	for _, family := range slices.Sorted(maps.Keys(a.front)) {
 		s := a.front[family]
 		s.unpause()
-		s.released, s.getsConnections = true, false
+		s.released = true
+		s.getsConnections = false
 		alone := true
 		for _, other := range a.all[family] {
 			if !other.released {
@@ -350,7 +352,8 @@ func (a *address) empty(s *socket) {
 			for err == nil {
 				err = a.forwards.accept(file, func(netip.AddrPort) (string, *program) { return a.target(), nil })
 				if errors.Is(err, errReset) {
-					resets, err = resets+1, nil
+					resets = resets + 1
+					err = nil
 				}
 			}
 			if a.remove(s) {
@@ -391,7 +394,7 @@ func (a *address) lockedTarget() string {
 func (a *address) remove(s *socket) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if n, _ := sockets.Queued(s.file); n > 0 || a.drains() && !a.forwards.skipDrain.Load() {
+	if n, _ := sockets.Queued(s.file); n > 0 || (a.drains() && !a.forwards.skipDrain.Load()) {
 		return false
 	}
 	a.unlist(s)
@@ -401,7 +404,8 @@ func (a *address) remove(s *socket) bool {
 // unlist closes s and mirrors the resulting change to the kernel's array. The caller holds a.mu.
 func (a *address) unlist(s *socket) {
 	list := a.all[s.family]
-	i, last := slices.Index(list, s), len(list)-1
+	i := slices.Index(list, s)
+	last := len(list) - 1
 	list[i] = list[last]
 	list = list[:last]
 	a.all[s.family] = list

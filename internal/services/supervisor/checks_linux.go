@@ -41,7 +41,7 @@ func (p *program) checkHosts(ctx context.Context, address string, r core.Readine
 	}
 	status, err = checkHTTP(ctx, address, first, r.HTTP)
 	redirected := first == "localhost" && status/100 == 3 // the web server may do that without the application
-	inconclusive := redirected && !r.HostIsGuess || rejectsHost(status, err)
+	inconclusive := (redirected && !r.HostIsGuess) || rejectsHost(status, err)
 	if !inconclusive || second == "" {
 		return status, err
 	}

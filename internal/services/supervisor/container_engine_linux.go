@@ -65,7 +65,9 @@ func (e *containerEngine) run(ctx context.Context, args ...string) (string, erro
 		return "", err
 	}
 	var stdout, stderr bytes.Buffer
-	cmd.Stdout, cmd.Stderr, cmd.WaitDelay = &stdout, &stderr, time.Second
+	cmd.Stdout = &stdout
+	cmd.Stderr = &stderr
+	cmd.WaitDelay = time.Second
 	if e.service == nil {
 		err = cmd.Start()
 	} else if !e.service.do(func() { err = cmd.Start() }) {
@@ -105,7 +107,8 @@ func (e *containerEngine) obstacle(podman bool) (string, error) {
 	}
 	d.process = &unix.Ucred{Pid: 1} // behind a TCP port, assume root on this host
 	if socket, ok := strings.CutPrefix(endpoint, "unix://"); ok {
-		if d.process, err = listenerOf(ctx, socket); err != nil {
+		d.process, err = listenerOf(ctx, socket)
+		if err != nil {
 			return "", err
 		}
 	}

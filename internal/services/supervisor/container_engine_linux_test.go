@@ -12,7 +12,9 @@ import (
 
 func TestDaemonsThatCannotHandOverAListener(t *testing.T) {
 	t.Parallel()
-	root, rootless, hidden := &unix.Ucred{Pid: 7}, &unix.Ucred{Pid: 7, Uid: 1000}, &unix.Ucred{}
+	root := &unix.Ucred{Pid: 7}
+	rootless := &unix.Ucred{Pid: 7, Uid: 1000}
+	hidden := &unix.Ucred{}
 	for _, c := range []struct {
 		daemon daemon
 		user   int
@@ -25,7 +27,7 @@ func TestDaemonsThatCannotHandOverAListener(t *testing.T) {
 		{daemon{"26.1.5", "6.1.0", hidden}, 0, "not visible"},
 		{daemon{"28.2.2", "6.10.14-linuxkit", rootless}, 1000, "virtual machine"},
 	} {
-		if got := c.daemon.obstacle(c.user, "6.1.0"); !strings.Contains(got, c.want) || c.want == "" && got != "" {
+		if got := c.daemon.obstacle(c.user, "6.1.0"); !strings.Contains(got, c.want) || (c.want == "" && got != "") {
 			t.Errorf("obstacle of daemon %+v for user %d = %q, want a text with %q (none if that is empty)", c.daemon, c.user, got, c.want)
 		}
 	}

@@ -86,7 +86,7 @@ func (p *processes) End() error {
 // awaitsContainer reports whether the command has yet to start its container, for example because
 // it is still pulling the image.
 func (p *processes) awaitsContainer() bool {
-	return p.agent != nil && p.container.Load() == nil || p.published != nil && p.published.Port == 0
+	return (p.agent != nil && p.container.Load() == nil) || (p.published != nil && p.published.Port == 0)
 }
 
 // Kill kills the container if it is running, and spares the command, which may have to remove the
@@ -220,7 +220,8 @@ func isRootless(pid int, user uint32) bool {
 // take starts handling the intercepted calls of a container, or of a process that was started in
 // the container later.
 func (a *agent) take(c launch.Container, foreign bool) {
-	i, p := a.instance, a.program
+	i := a.instance
+	p := a.program
 	admitted := false
 	i.service.do(func() {
 		switch {

@@ -45,7 +45,9 @@ func libraries() (paths []string) {
 // executes runc. The image consists of this binary, and its network has only lo.
 func runContainer(words []string) error {
 	var env []string
-	profile, bundles, server := "", "", "/server"
+	profile := ""
+	bundles := ""
+	server := "/server"
 	if words[0] != "run" {
 		return errors.New("unknown command " + words[0])
 	}
@@ -90,7 +92,9 @@ func runContainer(words []string) error {
 	if err := errors.Join(err, json.Unmarshal(text, &spec)); err != nil {
 		return err
 	}
-	spec.Process.Terminal, spec.Process.Args, spec.Process.Env = false, append([]string{server}, words[1:]...), append(env, "PATH=/usr/bin:/bin")
+	spec.Process.Terminal = false
+	spec.Process.Args = append([]string{server}, words[1:]...)
+	spec.Process.Env = append(env, "PATH=/usr/bin:/bin")
 	binary, err := filepath.EvalSymlinks("/proc/self/exe")
 	if err != nil {
 		return err
@@ -370,7 +374,8 @@ func TestContainersOfAKilledSupervisorEnd(t *testing.T) {
 // The service's problem includes the error message from Docker's or Podman's output.
 func TestContainerStartFailuresAreExplained(t *testing.T) {
 	t.Parallel()
-	services, words := []core.Service{}, map[core.ServiceID]string{}
+	services := []core.Service{}
+	words := map[core.ServiceID]string{}
 	add := func(id core.ServiceID, want string, command ...string) {
 		services = append(services, core.Service{ID: id, Command: command})
 		words[id] = want

@@ -69,7 +69,9 @@ func (i *instance) monitorPublished(p *program) {
 	if p.terminating {
 		stop()
 	}
-	saved, port, starting := *p.group.published, i.machine.Service.Port, i.machine.State == lifecycle.Starting
+	saved := *p.group.published
+	port := i.machine.Service.Port
+	starting := i.machine.State == lifecycle.Starting
 	i.service.running.Go(func() {
 		defer cancel()
 		<-p.ended
@@ -186,7 +188,7 @@ func probePublished(ctx context.Context, port uint16) error {
 // stopPublished sends SIGTERM to a container. If that would have no effect, it kills the container.
 func (i *instance) stopPublished(ctx context.Context, p *program, id string, pid int, kill bool) {
 	signal := "TERM"
-	if kill || pid != 0 && group.DiscardsSIGTERM(pid) {
+	if kill || (pid != 0 && group.DiscardsSIGTERM(pid)) {
 		signal = "KILL"
 	}
 	// An error usually means that the container has exited. Otherwise the stop times out.
@@ -203,7 +205,7 @@ func (i *instance) removeUnjoined(p *program) {
 	err := p.group.engine.removeContainers()
 	i.service.do(func() {
 		// If the engine never responded, the command has already reported that.
-		if !errors.Is(err, errNoEngine) || p.group.published != nil && p.group.published.Port != 0 {
+		if !errors.Is(err, errNoEngine) || (p.group.published != nil && p.group.published.Port != 0) {
 			i.warn("failed to remove its container", err)
 		}
 	})

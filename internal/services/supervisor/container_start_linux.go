@@ -45,7 +45,8 @@ func (i *instance) contain(p *program, what *launch.Program) error {
 		return err
 	}
 	mark := p.group.Environment()
-	p.group.docker, what.Group = true, nil
+	p.group.docker = true
+	what.Group = nil
 	what.Environment = slices.DeleteFunc(what.Environment, func(v string) bool { return v == mark })
 	if what.Credential == nil {
 		what.Environment = with(dockerVariables(), what.Environment)
@@ -64,7 +65,8 @@ func (i *instance) contain(p *program, what *launch.Program) error {
 	e.service = i.service
 	p.group.engine = e
 	what.Command = run.With(append(options, "--label", e.Label)...)
-	what.Listener, what.Bound = nil, nil // the command itself binds nothing
+	what.Listener = nil // the command itself binds nothing
+	what.Bound = nil
 	return nil
 }
 
@@ -79,7 +81,8 @@ func publishOptions(run *dockerrun.Command, p *program, port uint16) ([]string, 
 // out after the start would run the program twice.
 func (i *instance) checkHandover(run *dockerrun.Command, p *program, e containerEngine) error {
 	s := i.service
-	why, asked := run.Obstacle(), fmt.Sprint(e.Command, e.Environment, e.Credential)
+	why := run.Obstacle()
+	asked := fmt.Sprint(e.Command, e.Environment, e.Credential)
 	if s.capableEngine != asked {
 		obstacle, err := e.obstacle(run.Podman)
 		switch {

@@ -158,7 +158,8 @@ func (s *supervisor) orderDeployments() (again time.Duration) {
 			members = append(members, v.deployment.Member(v))
 		})
 	}
-	began, wait := now(), int64(0)
+	began := now()
+	wait := int64(0)
 	for n, next := range lifecycle.Order(began, members) {
 		if v := services[n]; next.Phase != members[n].Phase {
 			v.do(func() {

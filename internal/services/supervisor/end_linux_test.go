@@ -15,7 +15,8 @@ import (
 // The application uses its database after SIGTERM, and then keeps running until it is killed.
 func TestAServiceEndsBeforeTheOnesItDependsOn(t *testing.T) {
 	t.Parallel()
-	dir, database := t.TempDir(), porttest.Free(t)
+	dir := t.TempDir()
+	database := porttest.Free(t)
 	app := command(t, "python3", "-c", `import signal, socket, sys, time, urllib.request
 def save(*_): open("saved", "wb").write(urllib.request.urlopen("http://" + sys.argv[1]).read())
 signal.signal(signal.SIGTERM, save)
@@ -37,7 +38,8 @@ time.sleep(1000)`, database)
 
 func TestOrphansOfAProgramAreReaped(t *testing.T) {
 	t.Parallel()
-	dir, h := t.TempDir(), newHost(t)
+	dir := t.TempDir()
+	h := newHost(t)
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

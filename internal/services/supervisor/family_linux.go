@@ -184,11 +184,12 @@ func (a *address) settle(taken []*socket, asked []launch.Family) (narrowed bool)
 // socket, and reports whether it did. IPv4 clients reach the new socket only after the old ones are
 // closed, and retransmit until then. The caller holds a.mu.
 func (a *address) widen(old *socket) bool {
-	if old.family != launch.IPv4 || !a.isWildcard() || !isDualStack(a.known) || a.front[launch.IPv6] == nil && a.openFront(launch.IPv6) == nil {
+	if old.family != launch.IPv4 || !a.isWildcard() || !isDualStack(a.known) || (a.front[launch.IPv6] == nil && a.openFront(launch.IPv6) == nil) {
 		return false
 	}
 	delete(a.front, launch.IPv4)
-	old.left, old.getsConnections = now(), false
+	old.left = now()
+	old.getsConnections = false
 	for _, s := range a.all[launch.IPv4] {
 		if !s.released {
 			s.pause()
@@ -219,7 +220,8 @@ func (a *address) drop(s *socket) {
 		}
 	})
 	a.unlist(s)
-	to, resets := a.lockedTarget(), 0
+	to := a.lockedTarget()
+	resets := 0
 	for _, fd := range waiting {
 		if errors.Is(a.forwards.add(fd, func(netip.AddrPort) (string, *program) { return to, nil }), errReset) {
 			resets++

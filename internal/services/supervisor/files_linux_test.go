@@ -19,7 +19,8 @@ func TestOnlyTheNewestLogsOfRemovedServicesStay(t *testing.T) {
 		1:                 "a.log a.log.1 a.traits b.log b.log.1 b.traits c.log c.log.1 c.traits d.log d.log.1 d.traits used.log used.log.1 used.traits",
 		output.RotateSize: "a.log a.log.1 a.traits b.log b.log.1 b.traits used.log used.log.1 used.traits",
 	} {
-		dir, at := t.TempDir(), time.Now()
+		dir := t.TempDir()
+		at := time.Now()
 		for _, service := range strings.Fields("a b c d e f used") {
 			for _, suffix := range []string{".log", ".log.1", ".traits"} {
 				path := filepath.Join(dir, service+suffix)

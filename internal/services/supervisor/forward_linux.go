@@ -135,7 +135,8 @@ func (f *forwards) run(c *forward) {
 	ctx, cancel := context.WithCancel(context.Background())
 	f.mu.Lock()
 	if f.all == nil {
-		f.all, f.own = map[*forward]context.CancelFunc{}, map[netip.AddrPort]int{}
+		f.all = map[*forward]context.CancelFunc{}
+		f.own = map[netip.AddrPort]int{}
 	}
 	f.all[c] = cancel
 	if c.ends[1] != nil {

@@ -12,11 +12,12 @@ import (
 
 // check runs one HTTP check of a running program in the background, and delivers its result.
 func (i *instance) check(a lifecycle.Check) {
-	p, s := i.program, i.service
+	p := i.program
+	s := i.service
 	result := lifecycle.Checked{Instance: a.Instance}
 	deliver := func() { s.do(func() { i.step(result) }) }
 	// A program that started without this check may lack the path, and a closed gate means that it rests.
-	if p.ready.HTTP == "" || p.gate != nil && !p.gate.open.Load() {
+	if p.ready.HTTP == "" || (p.gate != nil && !p.gate.open.Load()) {
 		s.running.Go(deliver)
 		return
 	}

@@ -40,7 +40,8 @@ func TestChecksReachEveryInstanceBehindOneAddress(t *testing.T) {
 	waittest.For(t, "three instances were checked twice each", func() bool {
 		requestConcurrently(t, 1, h.address()) // only a client makes a check due
 		log, _ := os.ReadFile(logPath(h.o.State, "shop"))
-		checks, twice := map[string]int{}, 0
+		checks := map[string]int{}
+		twice := 0
 		for line := range strings.Lines(string(log)) {
 			if checks[line]++; checks[line] == 2 && strings.Contains(line, "checked") {
 				twice++
@@ -105,12 +106,13 @@ func TestConnectionToItsOwnListenerAtShutdownDoesNotRestartAProgram(t *testing.T
 	for linger, name := range []string{"closed", "reset"} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			h, dir := newHost(t), t.TempDir()
+			h := newHost(t)
+			dir := t.TempDir()
 			h.apply(core.Service{Command: command(t, "python3", "-c", unblocksItself, fmt.Sprint(linger)), Dir: dir, Stop: time.Second})
 			if err := h.Wake(t.Context(), "shop"); err != nil {
 				t.Fatal(err)
 			}
-			h.until("stopped or started again", func(s protocol.Status) bool { return s.Starts > 1 || s.Starts == 1 && s.State == "stopped" })
+			h.until("stopped or started again", func(s protocol.Status) bool { return s.Starts > 1 || (s.Starts == 1 && s.State == "stopped") })
 			if _, err := os.Stat(filepath.Join(dir, "called")); err != nil {
 				t.Fatalf("the program has not connected to itself: %v", err)
 			}

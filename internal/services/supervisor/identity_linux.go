@@ -42,13 +42,14 @@ func identity(s core.Service) (*syscall.Credential, []string, error) {
 			}
 		}
 	}
-	if s.User == "" || os.Geteuid() != 0 && int(credential.Uid) == os.Geteuid() && (!hasGroup || int(credential.Gid) == os.Getegid()) {
+	if s.User == "" || (os.Geteuid() != 0 && int(credential.Uid) == os.Geteuid() && (!hasGroup || int(credential.Gid) == os.Getegid())) {
 		credential = nil
 	} else if os.Geteuid() != 0 {
 		return nil, nil, fmt.Errorf(`only root can start a program as user %s; run Roost as root, or leave "user" out`, s.User)
 	}
 
-	path, home := os.Getenv("PATH"), account.HomeDir
+	path := os.Getenv("PATH")
+	home := account.HomeDir
 	if path == "" {
 		path = defaultPath
 	}
@@ -83,7 +84,8 @@ func with(environment, more []string) []string {
 		found := false
 		for i := range environment {
 			if strings.HasPrefix(environment[i], name+"=") {
-				environment[i], found = v, true
+				environment[i] = v
+				found = true
 			}
 		}
 		if !found {

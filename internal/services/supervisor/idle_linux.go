@@ -56,7 +56,8 @@ func (i *instance) connections(processes []int) (sockets.Connections, error) {
 
 func (i *instance) woken() {
 	i.wakes.count++
-	i.wakes.last, i.wakes.client = time.Now(), ""
+	i.wakes.last = time.Now()
+	i.wakes.client = ""
 }
 
 func (i *instance) look() lifecycle.Event {
@@ -91,7 +92,9 @@ func (a *address) queuedClients() int {
 
 // observe queries the kernel for the program's connections and CPU time.
 func (i *instance) observe() (seen lifecycle.Observed, err error) {
-	s, p, drains := i.service, i.program, i.machine.State == lifecycle.Draining
+	s := i.service
+	p := i.program
+	drains := i.machine.State == lifecycle.Draining
 	processes, err := p.group.Processes()
 	if p.group.published != nil { // count all connections on the port
 		processes = nil

@@ -25,7 +25,8 @@ func TestShortConnectionsKeepAServiceRunning(t *testing.T) {
 	address := h.address()
 	pace := time.NewTicker(stop / 4)
 	defer pace.Stop()
-	allowed, previous := 1, time.Now()
+	allowed := 1
+	previous := time.Now()
 	for n := range 20 {
 		if n == 10 {
 			if err := h.Upgrade(t.Context(), path); err != nil {
@@ -68,7 +69,8 @@ while True:
 
 func TestProgramThatCallsItselfIsStopped(t *testing.T) {
 	t.Parallel()
-	port, dir := porttest.FreePort(t), t.TempDir()
+	port := porttest.FreePort(t)
+	dir := t.TempDir()
 	service := core.Service{Command: command(t, "python3", "-c", selfCaller, fmt.Sprint(port)), Dir: dir, Port: uint16(port)}
 	h := newHost(t)
 	h.apply(service)
@@ -100,7 +102,8 @@ while True: server.accept()[0].close()`
 
 func TestHealthCheckDuringAStopDoesNotRestartTheService(t *testing.T) {
 	t.Parallel()
-	port, dir := porttest.FreePort(t), t.TempDir()
+	port := porttest.FreePort(t)
+	dir := t.TempDir()
 	h := newHost(t)
 	h.apply(core.Service{Command: command(t, "python3", "-c", lateCaller, fmt.Sprint(port)), Dir: dir, Port: uint16(port), Stop: time.Second})
 	if err := h.Wake(t.Context(), "shop"); err != nil {

@@ -40,7 +40,9 @@ type wakes struct {
 }
 
 func (i *instance) step(e lifecycle.Event) {
-	before, failure, shunned := i.machine.State, i.machine.Failing(), i.machine.Shunned()
+	before := i.machine.State
+	failure := i.machine.Failing()
+	shunned := i.machine.Shunned()
 	for e != nil {
 		var answer lifecycle.Event // an action's response, delivered before any other event
 		for _, a := range i.machine.Step(now(), e) {
@@ -101,7 +103,8 @@ func (i *instance) act(a lifecycle.Action) lifecycle.Event {
 	case lifecycle.End:
 		i.unwatch()
 		i.refuseOwnCalls()
-		p.terminating, p.brieflyFrozen = true, false
+		p.terminating = true
+		p.brieflyFrozen = false
 		p.publishTaken()
 		i.warn("failed to stop the program", errors.Join(p.group.End(), p.group.Thaw()))
 		if p.group.awaitsContainer() {

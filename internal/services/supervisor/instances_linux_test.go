@@ -286,7 +286,9 @@ func TestSurplusInstancesKeepTheirConnections(t *testing.T) {
 		}
 		open = append(open, c)
 	}
-	service.Min, service.Max, service.Freeze = 0, 1, 100*time.Millisecond
+	service.Min = 0
+	service.Max = 1
+	service.Freeze = 100 * time.Millisecond
 	h.apply(service)
 	for range 2 {
 		h.untilFrozen(3)

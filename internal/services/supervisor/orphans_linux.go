@@ -118,7 +118,8 @@ func readRunningFiles(files []string) (stopTimeouts map[*group.Group]time.Durati
 // that the supervisor was just starting.
 func (s *supervisor) markedOrphans() (groups []*group.Group, pids []int) {
 	const variable = "ROOST_GROUP="
-	mark, names := []byte(variable+groupPrefix(s.o)), map[string]bool{}
+	mark := []byte(variable + groupPrefix(s.o))
+	names := map[string]bool{}
 	files, _ := filepath.Glob("/proc/[0-9]*/environ")
 	for _, file := range files {
 		text, _ := os.ReadFile(file)
@@ -127,7 +128,8 @@ func (s *supervisor) markedOrphans() (groups []*group.Group, pids []int) {
 				continue
 			}
 			pid, _ := strconv.Atoi(filepath.Base(filepath.Dir(file)))
-			pids, names[string(entry[len(variable):])] = append(pids, pid), true
+			pids = append(pids, pid)
+			names[string(entry[len(variable):])] = true
 			if g, err := group.Of(pid); err == nil { // a container has its own cgroup
 				groups = append(groups, g)
 			}

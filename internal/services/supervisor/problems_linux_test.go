@@ -23,11 +23,14 @@ func TestProgramStartFailuresAreExplained(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "plain"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	user, userProblem := "root", `only root can start a program as user root; run Roost as root, or leave "user" out`
+	user := "root"
+	userProblem := `only root can start a program as user root; run Roost as root, or leave "user" out`
 	if os.Geteuid() == 0 {
-		user, userProblem = "nobodyy", `there is no user "nobodyy" on this host`
+		user = "nobodyy"
+		userProblem = `there is no user "nobodyy" on this host`
 	}
-	h, other := newHost(t), fmt.Sprint(porttest.FreePort(t))
+	h := newHost(t)
+	other := fmt.Sprint(porttest.FreePort(t))
 	var services []core.Service
 	words := map[core.ServiceID]string{}
 	for id, test := range map[core.ServiceID]struct {

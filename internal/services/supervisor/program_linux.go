@@ -48,7 +48,8 @@ type program struct {
 }
 
 func (i *instance) start(a lifecycle.Start) lifecycle.Event {
-	s, of := i.service, &i.machine.Service
+	s := i.service
+	of := &i.machine.Service
 	p := &program{number: a.Instance, address: s.address, ended: make(chan struct{}), asked: map[*socket]launch.Family{}}
 	if a.Relayed {
 		s.sup.selfCalls.yield(of.Port)
@@ -92,7 +93,10 @@ func (i *instance) launch(p *program, relayed bool) (err error) {
 	}
 	s.output.Begin(credential)
 	what := i.describe(p, relayed)
-	what.Credential, what.Environment, what.Output, what.Group = credential, append(environment, p.group.Environment()), s.output.Pipe(), p.group.Dir()
+	what.Credential = credential
+	what.Environment = append(environment, p.group.Environment())
+	what.Output = s.output.Pipe()
+	what.Group = p.group.Dir()
 	if err := i.contain(p, &what); err != nil {
 		return err
 	}
@@ -204,7 +208,7 @@ func (i *instance) bound(p *program, b launch.Bind) {
 		i.log(false, fmt.Sprintf("receives no connections on its socket for %s; it is reachable only at %s", b.Unused, p.address))
 	case b.Listens && b.Given && p.listens:
 		i.settleSoon(p)
-	case !b.Listens || p.listens || !b.Given && b.Port == i.machine.Service.Port:
+	case !b.Listens || p.listens || (!b.Given && b.Port == i.machine.Service.Port):
 	case !b.Given:
 		i.step(lifecycle.Listening{Instance: p.number, Port: b.Port})
 	case p.terminating: // it would accept connections and then exit
@@ -273,7 +277,8 @@ func (i *instance) settle(p *program) {
 		const text = "refuses IPv6 clients until its next start, because IPv4 clients were already waiting when it first started; restart it to serve both"
 		matters := hasGlobalIPv6()
 		if matters {
-			p.notice, s.changed = text, true
+			p.notice = text
+			s.changed = true
 		}
 		i.log(matters, text)
 	}
@@ -320,7 +325,8 @@ func (i *instance) ended(p *program, e lifecycle.Ended) {
 	i.service.sup.selfCalls.remove(p)
 	p.group.Remove() // on failure, the next instance reuses the cgroup
 	os.Remove(i.runningPath())
-	i.program, i.service.changed = nil, true
+	i.program = nil
+	i.service.changed = true
 	if p.problem == "" {
 		i.step(e)
 	} else {

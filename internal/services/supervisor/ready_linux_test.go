@@ -54,10 +54,12 @@ while True:
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			h, of := newHost(t), service(t)
+			h := newHost(t)
+			of := service(t)
 			of.Dir = t.TempDir()
 			h.apply(of)
-			address, result := h.address(), make(chan error, 1)
+			address := h.address()
+			result := make(chan error, 1)
 			go func() {
 				_, err := get("127.0.0.1", address, "/ready")
 				result <- err

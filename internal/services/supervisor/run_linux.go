@@ -70,7 +70,8 @@ func Run(ctx context.Context, o Options) (err error) {
 	if asked() {
 		return nil
 	}
-	s.forwards.log, s.selfCalls.forwards = s.log, &s.forwards
+	s.forwards.log = s.log
+	s.selfCalls.forwards = &s.forwards
 	caller, err := s.resume()
 	if err != nil {
 		return fmt.Errorf("take over from the previous supervisor: %w", err)
@@ -300,7 +301,8 @@ func (s *supervisor) apply(c *protocol.Conn, wanted []core.Service, given []prot
 		key, _ := keyOf(l.Address)
 		files[key] = append(files[key], l.File)
 	}
-	fresh, outputs := map[string]*address{}, map[core.ServiceID]*output.Collector{}
+	fresh := map[string]*address{}
+	outputs := map[core.ServiceID]*output.Collector{}
 	defer func() {
 		for _, a := range fresh { // non-empty only on failure
 			protocol.CloseAll(a.release())
@@ -441,9 +443,11 @@ func keyOf(text string) (string, error) {
 }
 
 func keysOf(wanted []core.Service) (map[core.ServiceID]string, error) {
-	keys, owners := map[core.ServiceID]string{}, map[string]core.ServiceID{}
+	keys := map[core.ServiceID]string{}
+	owners := map[string]core.ServiceID{}
 	for _, w := range wanted {
-		key, err := "", error(nil)
+		key := ""
+		err := error(nil)
 		if len(w.Listeners) > 0 {
 			key, err = keyOf(w.Listeners[0])
 		}
@@ -466,7 +470,8 @@ func keysOf(wanted []core.Service) (map[core.ServiceID]string, error) {
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", w.ID, err)
 		}
-		keys[w.ID], owners[key] = key, w.ID
+		keys[w.ID] = key
+		owners[key] = w.ID
 	}
 	return keys, nil
 }

@@ -59,7 +59,7 @@ func (s *service) resize() {
 		}
 	}
 	for range want - len(active) {
-		s.more(hasChecks(of.Ready) || loads[0].Waiting > 0 && s.hasBacklog())
+		s.more(hasChecks(of.Ready) || (loads[0].Waiting > 0 && s.hasBacklog()))
 	}
 	s.scale.Next = max(s.scale.Next, now()+measureCostRatio*took)
 }
@@ -67,7 +67,8 @@ func (s *service) resize() {
 // active returns the instances that take connections or soon will: the first instance, then the
 // running ones, then the rest.
 func (s *service) active() []*instance {
-	running, late := []*instance{s.first}, []*instance(nil)
+	running := []*instance{s.first}
+	late := []*instance(nil)
 	for _, i := range s.others {
 		switch {
 		case i.rests():
@@ -86,11 +87,13 @@ func (i *instance) load() (l lifecycle.Load) {
 	if p == nil || i.machine.State != lifecycle.Running {
 		return l
 	}
-	l.Ready, l.Shares = true, i.shares()
+	l.Ready = true
+	l.Shares = i.shares()
 	l.Shunned = i.machine.Shunned()
 	l.Waiting = i.queued()
 	used := p.group.CPU()
-	l.CPU, p.used = used-p.used, used
+	l.CPU = used - p.used
+	p.used = used
 	return l
 }
 
@@ -122,7 +125,11 @@ func (s *service) more(shares bool) {
 
 // needed returns the configuration for an additional instance while the load requires it.
 func (i *instance) needed(of core.Service) core.Service {
-	of.ID, of.Min, of.Max, of.Freeze, of.Stop = i.id, 1, 1, 0, 0
+	of.ID = i.id
+	of.Min = 1
+	of.Max = 1
+	of.Freeze = 0
+	of.Stop = 0
 	return of
 }
 
@@ -138,7 +145,9 @@ func (i *instance) rest(freeze time.Duration) {
 	}
 	i.queue.admit(i.program, false)
 	of := i.machine.Service
-	of.Min, of.Freeze, of.Stop = 0, freeze, restTime
+	of.Min = 0
+	of.Freeze = freeze
+	of.Stop = restTime
 	i.step(lifecycle.Waiting{}) // restart its idle timer
 	i.step(lifecycle.Wanted{Service: of})
 }
@@ -152,7 +161,9 @@ func (i *instance) follow(e lifecycle.Event) {
 		if !i.rests() {
 			i.step(lifecycle.Wanted{Service: i.needed(e.Service)})
 		} else if of := e.Service; !i.machine.Gone {
-			of.ID, of.Min, of.Stop = i.id, 0, restTime
+			of.ID = i.id
+			of.Min = 0
+			of.Stop = restTime
 			i.step(lifecycle.Wanted{Service: of})
 			if i.machine.State == lifecycle.Draining { // the configuration changed
 				i.step(lifecycle.Unwanted{})

@@ -129,7 +129,7 @@ func (c *selfCalls) remove(p *program) {
 	port, onHost := c.programs[p]
 	delete(c.programs, p)
 	unused := onHost && !slices.Contains(slices.Collect(maps.Values(c.programs)), port)
-	c.close(func(l selfListener) bool { return l.container == p || unused && l.port == port })
+	c.close(func(l selfListener) bool { return l.container == p || (unused && l.port == port) })
 }
 
 // yield frees a port on the host for a service address or a relayed program that needs it.

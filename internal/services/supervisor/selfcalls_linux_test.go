@@ -31,7 +31,8 @@ func TestOwnCallsSucceedDuringAnUpgrade(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	port, h := porttest.FreePort(t), newHost(t)
+	port := porttest.FreePort(t)
+	h := newHost(t)
 	var services []core.Service
 	for _, id := range []string{"a", "b", "c", "d"} {
 		services = append(services, core.Service{ID: core.ServiceID(id), Command: []string{"/proc/self/exe", "serve", fmt.Sprint(port)},
@@ -107,7 +108,8 @@ func TestEachInstanceReachesItselfAlsoInADeployment(t *testing.T) {
 	for name, ready := range map[string]core.Readiness{"separate queues": {}, "a shared queue": {HTTP: "/up"}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			port, h := porttest.FreePort(t), newHost(t)
+			port := porttest.FreePort(t)
+			h := newHost(t)
 			h.apply(core.Service{Command: command(t, "node", "-e", callsItselfAtStart, fmt.Sprint(port)), Port: uint16(port), Ready: ready, Min: 2, Max: 2})
 			h.untilWritten("reached itself", 2)
 			if err := h.Restart(t.Context(), "shop"); err != nil {
@@ -132,7 +134,8 @@ http.server.HTTPServer(("127.0.0.1", int(sys.argv[1])), Handler).serve_forever()
 
 func TestInstancesThatShareAQueueServeEachOthersCalls(t *testing.T) {
 	t.Parallel()
-	port, h := porttest.FreePort(t), newHost(t)
+	port := porttest.FreePort(t)
+	h := newHost(t)
 	h.apply(core.Service{Command: command(t, "python3", "-c", callsItselfForAPage, fmt.Sprint(port)), Port: uint16(port),
 		Ready: core.Readiness{HTTP: "/up"}, Min: 2, Max: 2})
 	h.untilLogged("shop#2: listens")
@@ -154,7 +157,8 @@ process.on("SIGTERM", () => server.close(() => http.get({host: "127.0.0.1", port
 
 func TestSuccessorServesCallsAfterSIGTERM(t *testing.T) {
 	t.Parallel()
-	port, h := porttest.FreePort(t), newHost(t)
+	port := porttest.FreePort(t)
+	h := newHost(t)
 	h.apply(core.Service{Command: command(t, "node", "-e", callsItselfAtExit, fmt.Sprint(port)), Port: uint16(port),
 		Ready: core.Readiness{HTTP: "/up"}, Min: 1, Max: 1, Deploy: core.Overlap})
 	h.untilLogged("shop: listens")

@@ -96,10 +96,12 @@ func (s *supervisor) answer(ctx context.Context, c *protocol.Conn, q protocol.Re
 	if err != nil {
 		return c.Send(protocol.Reply{Error: err.Error()}, nil) == nil
 	}
-	a, with := protocol.Reply{Version: s.o.Version}, []protocol.Listener(nil)
+	a := protocol.Reply{Version: s.o.Version}
+	with := []protocol.Listener(nil)
 	switch q.Call {
 	case "version":
-		a.Build, a.WithBalancer = Build(ThisBinary), s.o.WithBalancer
+		a.Build = Build(ThisBinary)
+		a.WithBalancer = s.o.WithBalancer
 	case "apply":
 		with, err = s.apply(c, q.Services, given)
 		given = nil
@@ -146,7 +148,8 @@ func (s *supervisor) answer(ctx context.Context, c *protocol.Conn, q protocol.Re
 	}
 	protocol.CloseAll(given)
 	if err != nil {
-		a.Error, a.Unknown = err.Error(), errors.Is(err, protocol.ErrUnknown)
+		a.Error = err.Error()
+		a.Unknown = errors.Is(err, protocol.ErrUnknown)
 		a.Address, _ = errors.AsType[*protocol.AddressError](err)
 	}
 	a.Addresses = protocol.Addresses(with)

@@ -31,17 +31,21 @@ type socket struct {
 // addresses.
 func openSocket(host *net.TCPAddr, family launch.Family, first bool) (*socket, error) {
 	anywhere := host.IP == nil || host.IP.IsUnspecified()
-	domain, name := unix.AF_INET6, unix.Sockaddr(nil)
-	if ip := host.IP.To4(); ip != nil && !anywhere || anywhere && family == launch.IPv4 {
+	domain := unix.AF_INET6
+	name := unix.Sockaddr(nil)
+	if ip := host.IP.To4(); (ip != nil && !anywhere) || (anywhere && family == launch.IPv4) {
 		a := &unix.SockaddrInet4{Port: host.Port}
 		if !anywhere {
 			a.Addr = [4]byte(ip)
 		}
-		domain, name, family = unix.AF_INET, a, launch.IPv4
+		domain = unix.AF_INET
+		name = a
+		family = launch.IPv4
 	} else {
 		a := &unix.SockaddrInet6{Port: host.Port}
 		if !anywhere {
-			a.Addr, family = [16]byte(host.IP.To16()), launch.IPv6
+			a.Addr = [16]byte(host.IP.To16())
+			family = launch.IPv6
 		}
 		if host.Zone != "" {
 			device, err := net.InterfaceByName(host.Zone)

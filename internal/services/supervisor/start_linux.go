@@ -52,7 +52,9 @@ func Start(ctx context.Context, o Options, args ...string) (*protocol.Client, er
 	}
 	defer outputReader.Close()
 	c := exec.Command(path, args...)
-	c.Stdout, c.Stderr, c.ExtraFiles = log, log, []*os.File{outputWriter}
+	c.Stdout = log
+	c.Stderr = log
+	c.ExtraFiles = []*os.File{outputWriter}
 	c.Env = with(os.Environ(), []string{readyVariable + "=3"})
 	c.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
 	var beside *os.File
@@ -61,7 +63,8 @@ func Start(ctx context.Context, o Options, args ...string) (*protocol.Client, er
 	}
 	if beside != nil {
 		defer beside.Close()
-		c.SysProcAttr.UseCgroupFD, c.SysProcAttr.CgroupFD = true, int(beside.Fd())
+		c.SysProcAttr.UseCgroupFD = true
+		c.SysProcAttr.CgroupFD = int(beside.Fd())
 	}
 	if err = c.Start(); err != nil && beside != nil { // the kernel may still reject the cgroup
 		c = &exec.Cmd{Path: c.Path, Args: c.Args, Env: c.Env, Stdout: log, Stderr: log, ExtraFiles: c.ExtraFiles, SysProcAttr: &syscall.SysProcAttr{Setsid: true}}

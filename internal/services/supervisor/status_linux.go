@@ -11,7 +11,9 @@ import (
 
 // publish sends the status to watchers if it has changed.
 func (s *service) publish() {
-	m, w, old := &s.first.machine, s.first.wakes, s.status
+	m := &s.first.machine
+	w := s.first.wakes
+	old := s.status
 	s.status = protocol.Status{ID: s.id, State: m.State.Reported(), Since: s.sup.time(m.Since), Starts: m.Instance, Started: s.sup.time(m.Started),
 		Woken: w.last, Wakes: w.count, Took: w.took, WokenBy: w.client, Problem: m.Problem, Refusing: m.Refusing, Retry: s.first.retry,
 		Relayed: m.Relayed, Address: s.address.String(), Port: s.first.relayPort(), Connections: m.Open, Pooled: m.Pooled(), Failing: m.Pooled() && m.Shunned(),
@@ -44,7 +46,8 @@ func (s *service) publish() {
 		}
 		// Clients are being served, regardless of the first instance's state.
 		if i.machine.State == lifecycle.Running && m.State != lifecycle.Frozen {
-			s.status.State, s.status.Refusing = core.ServiceRunning, false
+			s.status.State = core.ServiceRunning
+			s.status.Refusing = false
 		}
 		if problem := cmp.Or(i.machine.Problem, i.machine.Failing()); s.status.Problem == "" && problem != "" {
 			s.status.Problem = "another instance: " + problem

@@ -16,7 +16,8 @@ const maxSteered = 32
 
 // spread steers new connections to their places. The caller holds a.mu.
 func (a *address) spread(family launch.Family) {
-	list, places := a.all[family], a.places(family)
+	list := a.all[family]
+	places := a.places(family)
 	if len(places) == 0 {
 		return
 	}
@@ -82,9 +83,11 @@ func (a *address) wakeAccept(taken []*socket) {
 	var source netip.AddrPort
 	dialer := net.Dialer{Timeout: wakeAcceptDelay, Control: func(network, _ string, c syscall.RawConn) error {
 		a.unsteer(source) // of an attempt at another address
-		from, ip := unix.Sockaddr(&unix.SockaddrInet4{}), netip.IPv4Unspecified()
+		from := unix.Sockaddr(&unix.SockaddrInet4{})
+		ip := netip.IPv4Unspecified()
 		if network == "tcp6" {
-			from, ip = &unix.SockaddrInet6{}, netip.IPv6Unspecified()
+			from = &unix.SockaddrInet6{}
+			ip = netip.IPv6Unspecified()
 		}
 		return c.Control(func(fd uintptr) {
 			unix.Bind(int(fd), from) // on failure, the connection goes to any instance

@@ -82,7 +82,7 @@ func portChecker(command []string) string {
 	for i, word := range command {
 		name := path.Base(word)
 		serves := i+1 < len(command) && command[i+1] == "serve"
-		if name == "chromedriver" || serves && (name == "bokeh" || name == "panel") {
+		if name == "chromedriver" || (serves && (name == "bokeh" || name == "panel")) {
 			return name
 		}
 	}

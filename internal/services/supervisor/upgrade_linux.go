@@ -242,7 +242,8 @@ func (s *service) hold() (release func()) {
 			p.group.agent.hold()
 			p.saved = p.process.Saved() // run must keep serving the program's callbacks until this returns
 		}
-		same, resume := make(chan bool), make(chan struct{})
+		same := make(chan bool)
+		resume := make(chan struct{})
 		s.running.Go(func() {
 			s.do(func() {
 				same <- slices.Equal(s.programs(), programs)
@@ -323,10 +324,14 @@ func (s *supervisor) save(c *protocol.Conn, forwards []*forward, keep func(int))
 	}
 	for id, v := range s.services {
 		to := saveInstance(v.first)
-		to.Key, to.Scale, to.Status = s.keys[id], v.scale, v.status
+		to.Key = s.keys[id]
+		to.Scale = v.scale
+		to.Status = v.status
 		to.Deployment = v.deployment
 		out := v.output.Save(number)
-		to.Output, to.Tail, to.Last = out.Pipe, out.Tail, out.Last
+		to.Output = out.Pipe
+		to.Tail = out.Tail
+		to.Last = out.Last
 		for _, i := range v.others {
 			to.Others = append(to.Others, saveInstance(i))
 		}
@@ -441,7 +446,9 @@ func (s *supervisor) resumeService(from savedService, places []*address, taken m
 		return err
 	}
 	v := newService(s, from.ID, o)
-	v.address, v.scale, v.status = places[from.Address], from.Scale, from.Status
+	v.address = places[from.Address]
+	v.scale = from.Scale
+	v.status = from.Status
 	v.first.wakes = wakes{count: v.status.Wakes, last: v.status.Woken, took: v.status.Took, client: v.status.WokenBy}
 	v.first.retry = v.status.Retry
 	v.diverted = v.status.Diverted
@@ -450,7 +457,8 @@ func (s *supervisor) resumeService(from savedService, places []*address, taken m
 		v.deployment.Service = from.Machine.Service
 	}
 	v.group = v.deployment.Service.Group
-	s.services[from.ID], s.states[from.ID] = v, from.Status
+	s.services[from.ID] = v
+	s.states[from.ID] = from.Status
 	if from.Key != "" {
 		s.keys[from.ID] = from.Key
 	}

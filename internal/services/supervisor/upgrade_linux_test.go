@@ -61,7 +61,7 @@ func TestUpgradeKeepsServicesAndConnections(t *testing.T) {
 		t.Fatalf("Status() = %+v, %v; want 3 services", all, err)
 	}
 	for _, s := range all {
-		if s.Problem != "" || s.ID != "shop" && s.Starts != 1 || s.Processes != 1 {
+		if s.Problem != "" || (s.ID != "shop" && s.Starts != 1) || s.Processes != 1 {
 			t.Errorf("status after the upgrades = %+v, want no problem, 1 process and, except for shop, 1 start", s)
 		}
 	}
@@ -187,7 +187,8 @@ func TestServicesChangeDuringTakeoverCheck(t *testing.T) {
 		t.Fatal(err)
 	}
 	slow := filepath.Join(h.o.State, "slow")
-	asked, answers := newPipe(t, slow+".asked"), newPipe(t, slow+".answers")
+	asked := newPipe(t, slow+".asked")
+	answers := newPipe(t, slow+".answers")
 	write(t, slow, fmt.Sprintf("#!/bin/sh\nif [ -n \"$%s\" ]; then echo >%s.asked; read line <%[2]s.answers; fi\nexec %[3]s \"$@\"\n", takeoverCheckVariable, slow, binary))
 	if err := os.Chmod(slow, 0o700); err != nil {
 		t.Fatal(err)

@@ -151,7 +151,8 @@ func other() *syscall.Credential {
 
 func (s *Server) command(ctx context.Context, name string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, find(name), args...)
-	cmd.Dir, cmd.Env = s.dir, append(os.Environ(), "HOME="+s.dir, "TMPDIR="+s.dir, "LC_ALL=C")
+	cmd.Dir = s.dir
+	cmd.Env = append(os.Environ(), "HOME="+s.dir, "TMPDIR="+s.dir, "LC_ALL=C")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: other()}
 	killWithParent(cmd)
 	return cmd
@@ -196,13 +197,15 @@ func (s *Server) Restart(options ...string) {
 			"--skip-log-bin", "--skip-name-resolve", "--innodb-flush-log-at-trx-commit=2", "--innodb-buffer-pool-size=16M", "--innodb-log-file-size=8M", "--max-connections=100")
 	}
 	cmd.Args = append(append(cmd.Args, s.options...), options...)
-	cmd.Stdout, cmd.Stderr = s.log, s.log
+	cmd.Stdout = s.log
+	cmd.Stderr = s.log
 	if err := cmd.Start(); err != nil {
 		s.t.Fatal(err)
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- cmd.Wait() }() // Server.end waits for this goroutine
-	s.cmd, s.ended = cmd, ended
+	s.cmd = cmd
+	s.ended = ended
 
 	db := s.Admin("")
 	defer db.Close()
@@ -265,12 +268,14 @@ func Name(text string) string { return text[strings.LastIndex(text, "/")+1:] }
 // Admin opens a separate connection pool to a database, as another program would. An empty name
 // selects the server's default database. The caller must close the result.
 func (s *Server) Admin(database string) *sql.DB {
-	driver, dsn := "mysql", fmt.Sprintf("%s:%s@tcp(127.0.0.1:%d)/%s", User, Password, s.Port, database)
+	driver := "mysql"
+	dsn := fmt.Sprintf("%s:%s@tcp(127.0.0.1:%d)/%s", User, Password, s.Port, database)
 	if s.Kind == PostgreSQL {
 		if database == "" {
 			database = "postgres"
 		}
-		driver, dsn = "pgx", s.URL("127.0.0.1:"+strconv.Itoa(s.Port), database)
+		driver = "pgx"
+		dsn = s.URL("127.0.0.1:"+strconv.Itoa(s.Port), database)
 	}
 	db, err := sql.Open(driver, dsn)
 	if err != nil {

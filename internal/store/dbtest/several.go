@@ -47,7 +47,9 @@ func Galera(t testing.TB) [2]*Server {
 	var both [2]*Server
 	members := ""
 	for i := range both {
-		port, state, later := porttest.FreePort(t), porttest.FreePort(t), porttest.FreePort(t)
+		port := porttest.FreePort(t)
+		state := porttest.FreePort(t)
+		later := porttest.FreePort(t)
 		at := fmt.Sprint("127.0.0.1:", port)
 		both[i] = Start(t, MariaDB, galeraOn, "--wsrep-provider="+provider, "--wsrep-cluster-address=gcomm://"+members, "--binlog-format=ROW",
 			"--innodb-autoinc-lock-mode=2", "--wsrep-node-address="+at, "--wsrep-sst-method=rsync", fmt.Sprint("--wsrep-sst-receive-address=127.0.0.1:", state),

@@ -42,7 +42,9 @@ func parse(text string) (*address, error) {
 		return nil, fmt.Errorf("address is not a valid URL: %w", err)
 	}
 	a := &address{hosts: parts.Hosts, prefix: defaultPrefix, user: parts.User, password: parts.Password}
-	parts.User, parts.Password, parts.Hosts = "", "", "host" // net/url supports only one host
+	parts.User = ""
+	parts.Password = ""
+	parts.Hosts = "host" // net/url supports only one host
 	u, err := url.Parse(parts.String())
 	if err != nil || u.Fragment != "" {
 		return nil, errors.New("address is not a valid URL: percent-encode special characters in the prefix, as in %23 and so on")
@@ -82,9 +84,10 @@ func parse(text string) (*address, error) {
 func hostPort(text string) (string, error) {
 	host, port, err := net.SplitHostPort(text)
 	if err != nil { // there is no port
-		host, port = strings.TrimSuffix(strings.TrimPrefix(text, "["), "]"), defaultPort
+		host = strings.TrimSuffix(strings.TrimPrefix(text, "["), "]")
+		port = defaultPort
 	}
-	if _, err := net.LookupPort("tcp", port); err != nil || host == "" || strings.ContainsAny(host, "[]") || strings.Contains(host, ":") && net.ParseIP(host) == nil {
+	if _, err := net.LookupPort("tcp", port); err != nil || host == "" || strings.ContainsAny(host, "[]") || (strings.Contains(host, ":") && net.ParseIP(host) == nil) {
 		return "", fmt.Errorf("address has the invalid host %q: want name:port, with commas between several", text)
 	}
 	return net.JoinHostPort(host, port), nil

@@ -24,7 +24,8 @@ const (
 // call runs request, and retries it while etcd is unreachable or electing a leader. The request may
 // therefore be executed twice, and may have been executed even if call returns an error.
 func (d *database) call(ctx context.Context, doing string, request func(context.Context) error) error {
-	wait, tries := firstTimeout, maxTries
+	wait := firstTimeout
+	tries := maxTries
 	var why error // the most informative error: etcd's own, then any other, then a timeout
 	for try := 1; ; try++ {
 		once, cancel := context.WithTimeout(ctx, max(wait, d.minTimeout))
@@ -41,7 +42,7 @@ func (d *database) call(ctx context.Context, doing string, request func(context.
 		}
 		_, answered := errors.AsType[*failure](err)
 		_, hadAnswer := errors.AsType[*failure](why)
-		if answered || why == nil || !hadAnswer && isTimeout(why) {
+		if answered || why == nil || (!hadAnswer && isTimeout(why)) {
 			why = err
 		}
 		if hasMessage(err, noLeader) {

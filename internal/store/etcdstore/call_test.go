@@ -23,7 +23,8 @@ func TestCallRetriesDuringElection(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			clocktest.Run(t, func(t *testing.T) {
-				begin, member := time.Now(), -1
+				begin := time.Now()
+				member := -1
 				err := new(database).call(t.Context(), "save", func(ctx context.Context) error {
 					member = (member + 1) % 3
 					if member == 0 && c.leaderHangs {

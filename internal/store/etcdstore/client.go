@@ -62,17 +62,19 @@ func newClient(a *address) *client {
 // on first use, and when the token has expired.
 func (c *client) request(ctx context.Context, path string, question, answer any) error {
 	c.mu.Lock()
-	at, token := c.current, c.token
+	at := c.current
+	token := c.token
 	c.mu.Unlock()
 	err := c.post(ctx, at, token, path, question, answer)
 	// After these errors the request was not executed, so it is safe to repeat. Without a token, a
 	// member that requires client certificates treats its own certificate as the user's, and denies
 	// permission.
-	if c.user != "" && (hasMessage(err, noUser, badToken, oldToken) || token == "" && hasMessage(err, denied)) {
+	if c.user != "" && (hasMessage(err, noUser, badToken, oldToken) || (token == "" && hasMessage(err, denied))) {
 		var got loggedIn
 		if err = c.post(ctx, at, "", "auth/authenticate", login{c.user, c.password}, &got); err == nil {
 			c.mu.Lock()
-			c.token, c.answeredAt = got.Token, time.Now()
+			c.token = got.Token
+			c.answeredAt = time.Now()
 			c.mu.Unlock()
 			err = c.post(ctx, at, got.Token, path, question, answer)
 		}

@@ -83,13 +83,15 @@ func keysBelow(t *testing.T, d *database, below string) int {
 func TestSaveOfAnySizeIsAtomic(t *testing.T) {
 	t.Parallel()
 	e := etcdtest.Start(t)
-	d, other := openAt(t, e.URL()), openAt(t, e.URL())
+	d := openAt(t, e.URL())
+	other := openAt(t, e.URL())
 	n := 100_000
 	if testing.Short() {
 		n = 5_000 // still too many for one transaction
 	}
 	begin := time.Now()
-	one, two := pins(1, n), pins(2, n)
+	one := pins(1, n)
+	two := pins(2, n)
 	save(t, d, nil, one)
 	first := time.Since(begin)
 	before := keysBelow(t, d, keyPages)
@@ -210,7 +212,8 @@ func TestRetryAfterLostResponseIsNotAConflict(t *testing.T) {
 	t.Parallel()
 	e := etcdtest.Start(t)
 	d := openAt(t, e.URL())
-	lose, through := false, d.client.http.Transport
+	lose := false
+	through := d.client.http.Transport
 	d.client.http.Transport = roundTripper(func(req *http.Request) (*http.Response, error) {
 		body, err := req.GetBody()
 		if err != nil {

@@ -100,13 +100,16 @@ func (d *database) storeError(ctx context.Context, doing string, err error) erro
 	if ctx.Err() != nil {
 		return fmt.Errorf("%s: %s: %w", d.name, doing, ctx.Err())
 	}
-	kind, advice := store.Unavailable, ""
+	kind := store.Unavailable
+	advice := ""
 	isTransient := isUnavailable(err) || isTimeout(err) || hasMessage(err, noLeader, timedOut)
 	switch {
 	case hasMessage(err, noSpace):
-		kind, advice = store.Full, "compact and defragment etcd, then run etcdctl alarm disarm"
+		kind = store.Full
+		advice = "compact and defragment etcd, then run etcdctl alarm disarm"
 	case hasMessage(err, corrupt):
-		kind, advice = store.Corrupt, "etcd's members disagree about their data"
+		kind = store.Corrupt
+		advice = "etcd's members disagree about their data"
 	case hasMessage(err, noLeader, timedOut):
 		advice = "etcd has no majority: start the members that are down"
 	case hasMessage(err, noUser, badPassword, denied, badToken):

@@ -226,7 +226,8 @@ func TestPasswords(t *testing.T) {
 
 func TestTLS(t *testing.T) {
 	t.Parallel()
-	ca, dir := pkitest.New(t, "etcd"), t.TempDir()
+	ca := pkitest.New(t, "etcd")
+	dir := t.TempDir()
 	file := func(name string, pem []byte) string {
 		path := filepath.Join(dir, name)
 		if err := os.WriteFile(path, pem, 0o600); err != nil {
@@ -235,7 +236,9 @@ func TestTLS(t *testing.T) {
 		return path
 	}
 	leaf := ca.Issue(t, nil, "127.0.0.1")
-	caFile, cert, key := file("ca", ca.PEM), file("cert", leaf.PEM), file("key", leaf.KeyPEM)
+	caFile := file("ca", ca.PEM)
+	cert := file("cert", leaf.PEM)
+	key := file("key", leaf.KeyPEM)
 	e := etcdtest.Start(t, "--cert-file="+cert, "--key-file="+key, "--trusted-ca-file="+caFile, "--client-cert-auth")
 	d := openAt(t, e.URL()+"?ca="+caFile+"&cert="+cert+"&key="+key)
 	save(t, d, nil, pins(1, 1))
@@ -247,7 +250,8 @@ func TestTLS(t *testing.T) {
 	_, err = d.Load(t.Context())
 	wantError(t, err, store.Unavailable, "without a common name")
 	nameless := ca.Issue(t, func(c *x509.Certificate) { c.Subject.CommonName = "" }, "127.0.0.1")
-	cert, key = file("cert2", nameless.PEM), file("key2", nameless.KeyPEM)
+	cert = file("cert2", nameless.PEM)
+	key = file("key2", nameless.KeyPEM)
 	d = openAt(t, strings.Replace(e.URL(), "//", "//root:pass%25word@", 1)+"?ca="+caFile+"&cert="+cert+"&key="+key)
 	save(t, d, pins(1, 1), pins(2, 1))
 }
@@ -260,7 +264,8 @@ func TestMissingGatewayIsReported(t *testing.T) {
 
 func TestTimeoutOfTheFirstTryDoesNotHideALaterError(t *testing.T) {
 	t.Parallel()
-	d, tries := openAt(t, etcdtest.Start(t).URL()), 0
+	d := openAt(t, etcdtest.Start(t).URL())
+	tries := 0
 	err := d.call(t.Context(), "read", func(context.Context) error {
 		if tries++; tries == 1 {
 			return context.DeadlineExceeded

@@ -117,7 +117,8 @@ func (d *database) RegisterMember(ctx context.Context, self core.Member) (all []
 		if err != nil {
 			return err
 		}
-		key, kept := keyMembers+string(self.ID), false
+		key := keyMembers + string(self.ID)
+		kept := false
 		for _, kv := range now.below[keyMembers] {
 			if string(kv.Key) == d.prefix+key && string(kv.Value) == text {
 				if kept, err = d.renew(ctx, doing, kv.Lease, store.MemberTTL); err != nil {

@@ -33,7 +33,8 @@ func (d *database) putPart(ctx context.Context, doing, key, value string) error 
 func (d *database) dropParts(ctx context.Context, below string, named map[string]bool, rev int64) {
 	const doing = "delete unreferenced data"
 	old := rangeOf(d.prefix + below)
-	old.KeysOnly, old.MaxRevision = true, rev
+	old.KeysOnly = true
+	old.MaxRevision = rev
 	var got found
 	if d.call(ctx, doing, func(ctx context.Context) error { return d.client.request(ctx, "kv/range", old, &got) }) != nil {
 		return

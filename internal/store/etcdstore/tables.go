@@ -58,7 +58,8 @@ func (d *database) tables(ctx context.Context, m *core.Manifest, rev int64, have
 		var txn transaction
 		for _, digest := range digests {
 			first := rangeOf(d.prefix + tableKey(digest))
-			first.Revision, first.Limit = rev, 1
+			first.Revision = rev
+			first.Limit = 1
 			txn.Then = append(txn.Then, operation{Range: first})
 		}
 		found, err := d.ranges(ctx, doing, txn)
@@ -126,11 +127,13 @@ func (d *database) putTables(ctx context.Context, doing string, digests []core.D
 		for part, rest := 0, tables[digest]; part == 0 || len(rest) > 0; part++ {
 			n := min(len(rest), tablePart)
 			if len(batches) == 0 || len(batches[len(batches)-1].Then) == partBatch || size+n > tablePart {
-				batches, size = append(batches, transaction{}), 0
+				batches = append(batches, transaction{})
+				size = 0
 			}
 			last := &batches[len(batches)-1]
 			last.Then = append(last.Then, operation{Put: &keyPut{Key: fmt.Appendf(nil, "%s%s%06d", d.prefix, tableKey(digest), part), Value: rest[:n]}})
-			size, rest = size+n, rest[n:]
+			size = size + n
+			rest = rest[n:]
 		}
 	}
 	for _, txn := range batches {

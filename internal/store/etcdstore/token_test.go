@@ -17,7 +17,8 @@ func TestTokenFromBeforeARestoreIsReplaced(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	a.user, a.password = "root", "secret"
+	a.user = "root"
+	a.password = "secret"
 	c := newClient(a)
 	defer c.http.CloseIdleConnections()
 	for _, call := range []struct {

@@ -115,7 +115,8 @@ func (d *database) readConsistent(ctx context.Context, doing string, keys []stri
 func (d *database) list(ctx context.Context, doing, below string, rev int64) ([]keyValue, error) {
 	var all []keyValue
 	next := rangeOf(d.prefix + below)
-	next.Revision, next.Limit = rev, listed
+	next.Revision = rev
+	next.Limit = listed
 	for {
 		var some found
 		err := d.call(ctx, doing, func(ctx context.Context) error { return d.client.request(ctx, "kv/range", next, &some) })

@@ -69,9 +69,13 @@ func StartCluster(t testing.TB, n int, args ...string) []*Server {
 	for i := range addrs {
 		addrs[i] = porttest.Free(t)
 	}
-	all, cluster := make([]*Server, n), make([]string, n)
+	all := make([]*Server, n)
+	cluster := make([]string, n)
 	for i := range n {
-		name, client, peer, health := fmt.Sprint("m", i), addrs[3*i], "http://"+addrs[3*i+1], "http://"+addrs[3*i+2]
+		name := fmt.Sprint("m", i)
+		client := addrs[3*i]
+		peer := "http://" + addrs[3*i+1]
+		health := "http://" + addrs[3*i+2]
 		cluster[i] = name + "=" + peer
 		all[i] = &Server{t: t, client: client, health: health + "/health", log: filepath.Join(dir, name+".log"), args: append([]string{program,
 			"--name", name, "--data-dir", filepath.Join(dir, name), "--logger", "zap", "--log-level", "warn",
@@ -118,7 +122,8 @@ func (s *Server) Restart() {
 	}
 	defer log.Close()
 	cmd := exec.Command(s.args[0], s.args[1:]...)
-	cmd.Stdout, cmd.Stderr = log, log
+	cmd.Stdout = log
+	cmd.Stderr = log
 	if runtime.GOARCH != "amd64" {
 		cmd.Env = append(os.Environ(), "ETCD_UNSUPPORTED_ARCH="+runtime.GOARCH) // etcd 3.4 requires this on arm64
 	}

@@ -163,16 +163,19 @@ func (w *Watch) acquire(ctx context.Context, until time.Time) {
 		}
 		return
 	}
-	if w.opts.Failed(asked, err); err != nil {
+	w.opts.Failed(asked, err)
+	if err != nil {
 		return // the next check retries a renewal if there is still time
 	}
-	w.trustUntil, w.renewAt = asked.Add(trustFor), asked.Add(renewEvery)
+	w.trustUntil = asked.Add(trustFor)
+	w.renewAt = asked.Add(renewEvery)
 	if lease == w.lease {
 		return
 	}
 	// No other balancer can publish from now on, so the manifest read here stays current.
 	p, err := w.opts.Store.Peek(ctx)
-	if w.opts.Failed(asked, err); err != nil {
+	w.opts.Failed(asked, err)
+	if err != nil {
 		return
 	}
 	w.lease = lease

@@ -30,7 +30,8 @@ type flaky struct {
 func (f *flaky) call(ctx context.Context, n *int) error {
 	f.mu.Lock()
 	*n++
-	down, hangs := f.down || n == &f.writes && *n == f.failingWrite, f.hangs
+	down := f.down || (n == &f.writes && *n == f.failingWrite)
+	hangs := f.hangs
 	f.mu.Unlock()
 	if hangs {
 		<-ctx.Done()
@@ -44,7 +45,8 @@ func (f *flaky) call(ctx context.Context, n *int) error {
 
 func (f *flaky) set(down, hangs bool) {
 	f.mu.Lock()
-	f.down, f.hangs = down, hangs
+	f.down = down
+	f.hangs = hangs
 	f.mu.Unlock()
 }
 
@@ -273,7 +275,8 @@ func TestIneligibleLeaderReleasesLeaseAtOnce(t *testing.T) {
 		b := watch(t, s, 2)
 		for range 4 { // at any phase of the lease
 			time.Sleep(700 * time.Millisecond)
-			old, next := a, b
+			old := a
+			next := b
 			if b.leads() {
 				old, next = b, a
 			}

@@ -24,7 +24,8 @@ func TestCopyFormatMatchesReleasedVersion(t *testing.T) {
 	c := &storeCopy{Version: version, At: time.Date(2026, 1, 2, 3, 4, 5, 6, time.UTC), ID: core.StoreID{1}, Secret: [32]byte{2}, Kind: "postgres", Rev: 3, Edits: edits,
 		Manifest: &core.Manifest{Epoch: core.Epoch{Era: 1, Term: 2, Seq: 3, Leader: core.Incarnation{4}}, Voters: []core.MemberID{"lb1"}, Tables: map[core.PoolID]core.Digest{"fn": {5}}},
 		Tables:   map[core.Digest][]byte{{5}: []byte("a table")}}
-	file, written := filepath.Join("testdata", "store.copy"), filepath.Join(t.TempDir(), "store.copy")
+	file := filepath.Join("testdata", "store.copy")
+	written := filepath.Join(t.TempDir(), "store.copy")
 	if *update {
 		written = file
 	}

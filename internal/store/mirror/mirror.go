@@ -51,8 +51,10 @@ type Options struct {
 func Open(ctx context.Context, file, address string, open OpenFunc, o Options) (m *Mirror, err error) {
 	m = &Mirror{address: addressDigest(address), open: open, log: o.Log}
 	m.file = stateFile(file)
-	m.file.Backlog, m.file.Log = o.Unsaved, o.Log
-	m.file.LoadFailed, m.file.SaveFailed = "the copy of the store cannot be used", "the copy of the store cannot be written"
+	m.file.Backlog = o.Unsaved
+	m.file.Log = o.Log
+	m.file.LoadFailed = "the copy of the store cannot be used"
+	m.file.SaveFailed = "the copy of the store cannot be written"
 	old := readCopy(m.file)
 	if old == nil {
 		m.store, err = open(ctx, store.NewIdentity())
@@ -216,7 +218,10 @@ func (m *Mirror) Save(ctx context.Context, prev, next *core.Edits) error {
 // RememberEdits saves a revision of the store's edits in the copy, wherever it came from.
 func (m *Mirror) RememberEdits(e *core.Edits) {
 	if records, err := store.Encode(e); err == nil {
-		m.updateCopy(func(c *storeCopy) { c.Rev, c.Edits = e.Rev, records })
+		m.updateCopy(func(c *storeCopy) {
+			c.Rev = e.Rev
+			c.Edits = records
+		})
 	}
 }
 
@@ -269,7 +274,8 @@ func (m *Mirror) Remember(manifest *core.Manifest, tables func(has func(core.Dig
 				return // the tables changed meanwhile; another call will follow
 			}
 		}
-		c.Manifest, c.Tables = manifest, all
+		c.Manifest = manifest
+		c.Tables = all
 	})
 }
 

@@ -34,7 +34,8 @@ func (unclosable) Close() error { return nil }
 
 func TestBalancerStartsWhileStoreIsUnreachable(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "copy")
-	s, openErr := unclosable{store.NewMemory()}, error(nil)
+	s := unclosable{store.NewMemory()}
+	openErr := error(nil)
 	open := func(context.Context, store.Identity) (store.Store, error) {
 		if openErr != nil {
 			return nil, openErr
@@ -112,7 +113,8 @@ func TestBalancerStartsWhileStoreIsUnreachable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, openErr = unclosable{store.NewMemory()}, nil
+	s = unclosable{store.NewMemory()}
+	openErr = nil
 	if _, err := third.Peek(t.Context()); store.KindOf(err) != store.Unavailable { // Conflict would imply a working store
 		t.Errorf("Peek of a different store = %v, want Unavailable", err)
 	}
@@ -181,7 +183,8 @@ func TestLostStoreIsRecreatedOnlyAtTheSameAddress(t *testing.T) {
 }
 
 func TestUpgradeNeedsTheStoreOnlyAtANewAddress(t *testing.T) {
-	file, s := filepath.Join(t.TempDir(), "copy"), unclosable{store.NewMemory()}
+	file := filepath.Join(t.TempDir(), "copy")
+	s := unclosable{store.NewMemory()}
 	up := func(context.Context, store.Identity) (store.Store, error) { return s, nil }
 	down := func(context.Context, store.Identity) (store.Store, error) {
 		return nil, &store.Error{Kind: store.Unavailable, Err: errors.New("wrong password")}
@@ -203,7 +206,8 @@ func TestUpgradeNeedsTheStoreOnlyAtANewAddress(t *testing.T) {
 }
 
 func TestTablesOfAnOutageSurviveAStartAfterIt(t *testing.T) {
-	file, s := filepath.Join(t.TempDir(), "copy"), unclosable{store.NewMemory()}
+	file := filepath.Join(t.TempDir(), "copy")
+	s := unclosable{store.NewMemory()}
 	start := func() *Mirror {
 		m, err := Open(t.Context(), file, "address", func(context.Context, store.Identity) (store.Store, error) { return s, nil }, Options{Log: quiet})
 		if err != nil {
@@ -211,7 +215,8 @@ func TestTablesOfAnOutageSurviveAStartAfterIt(t *testing.T) {
 		}
 		return m
 	}
-	stored, interim := &core.Manifest{Epoch: core.Epoch{Era: 1, Seq: 1}}, &core.Manifest{Epoch: core.Epoch{Era: 1, Seq: 2}}
+	stored := &core.Manifest{Epoch: core.Epoch{Era: 1, Seq: 1}}
+	interim := &core.Manifest{Epoch: core.Epoch{Era: 1, Seq: 2}}
 	if err := s.Publish(t.Context(), store.Lease{}, stored, nil); err != nil {
 		t.Fatal(err)
 	}

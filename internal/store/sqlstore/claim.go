@@ -44,7 +44,8 @@ func ClaimFile(ctx context.Context, path, owner string) (c *Claim, taken string,
 		if !errors.Is(err, store.Locked) {
 			return c, "", err
 		}
-		taken, again := Owner(path), time.NewTimer(lockPoll)
+		taken := Owner(path)
+		again := time.NewTimer(lockPoll)
 		select {
 		case <-again.C:
 			continue
@@ -100,7 +101,8 @@ func (c *Claim) Release() {
 func (c *Claim) storeError(err error) error {
 	kind := kindOf(err)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
-		kind, err = store.Locked, errors.New("in use by another balancer")
+		kind = store.Locked
+		err = errors.New("in use by another balancer")
 	}
 	return &store.Error{Kind: kind, Store: "store " + c.path, Err: fmt.Errorf("lock: %w", err)}
 }

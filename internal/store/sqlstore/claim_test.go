@@ -12,7 +12,8 @@ import (
 func TestOnlyOneBalancerCanClaimADatabase(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
-	path, link := filepath.Join(dir, "new", "roost.db"), filepath.Join(dir, "link.db")
+	path := filepath.Join(dir, "new", "roost.db")
+	link := filepath.Join(dir, "link.db")
 	first, _, err := ClaimFile(t.Context(), path, "the first")
 	if err != nil {
 		t.Fatal(err)

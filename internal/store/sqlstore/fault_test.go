@@ -107,7 +107,8 @@ func TestWaitingForALockEndsWithTheContext(t *testing.T) {
 func TestCallsEndWithTheirContextsWhileTheDiskHangs(t *testing.T) {
 	t.Parallel()
 	s := fresh(t)
-	hang, begun := make(chan struct{}), make(chan struct{})
+	hang := make(chan struct{})
+	begun := make(chan struct{})
 	ctx, cancel := context.WithCancel(t.Context())
 	first := make(chan error)
 	go func() {
@@ -366,7 +367,8 @@ func TestRecordsOfANewerVersionAreRefusedAndStay(t *testing.T) {
 
 func TestDeletedOrReplacedFileIsDetected(t *testing.T) {
 	t.Parallel()
-	s, stranger := fresh(t), fresh(t)
+	s := fresh(t)
+	stranger := fresh(t)
 	save(t, s, 1)
 	backup := s.path + ".backup"
 	if err := copyFile(s.path, backup); err != nil {

@@ -101,7 +101,7 @@ func check(t *testing.T, path string, acked uint64) {
 		t.Fatal(err)
 	}
 	rev, err := revOf(e, childNodes)
-	if err != nil || rev != acked && rev != acked+1 {
+	if err != nil || (rev != acked && rev != acked+1) {
 		t.Fatalf("revision after the kill = %d, %v; want the acknowledged %d or the next", rev, err, acked)
 	}
 	table, err := published(t.Context(), s)

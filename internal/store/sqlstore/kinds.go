@@ -119,7 +119,7 @@ func isTransient(err error) bool {
 // isMissing reports whether err means that a table does not exist.
 func isMissing(err error) bool {
 	e, ok := errors.AsType[*mysql.MySQLError](err)
-	return ok && e.Number == 1146 || isState(err, "42P01")
+	return (ok && e.Number == 1146) || isState(err, "42P01")
 }
 
 func isState(err error, state string) bool {
@@ -129,7 +129,8 @@ func isState(err error, state string) bool {
 
 // advice returns a remedy that is more specific than that of the error's kind, or else "".
 func advice(err error, path string) string {
-	number, state := uint16(0), ""
+	number := uint16(0)
+	state := ""
 	if e, ok := errors.AsType[*mysql.MySQLError](err); ok {
 		number = e.Number
 	}

@@ -72,7 +72,8 @@ func TestLbNodesAreAddedOnceAndRemoved(t *testing.T) {
 
 func TestLbNodesInMemoryAreSeparateAndSurviveCanceledCalls(t *testing.T) {
 	t.Parallel()
-	a, b := openLb(t, "sqlite3://:memory:"), openLb(t, "sqlite3://:memory:")
+	a := openLb(t, "sqlite3://:memory:")
+	b := openLb(t, "sqlite3://:memory:")
 	if err := a.Add(t.Context(), "a:1"); err != nil {
 		t.Fatal(err)
 	}
@@ -112,7 +113,8 @@ func TestLbNodesShareTheFileWithFnsServer(t *testing.T) {
 			}
 		}
 		a, b := openLb(t, "sqlite3://"+path), openLb(t, "sqlite3://"+path)
-		a.wait, b.wait = time.Minute, time.Minute
+		a.wait = time.Minute
+		b.wait = time.Minute
 		wantList(t, a, "old:8080")
 		const each = 20
 		var wg sync.WaitGroup

@@ -27,7 +27,8 @@ func TestMySQLThatRequiresTLSAndLacksAutocommit(t *testing.T) {
 	}
 	authority := pkitest.New(t, "database")
 	leaf := authority.Issue(t, nil, "localhost")
-	ca, other := file("ca", authority.PEM), file("other", pkitest.New(t, "other").PEM)
+	ca := file("ca", authority.PEM)
+	other := file("other", pkitest.New(t, "other").PEM)
 	server := dbtest.Start(t, dbtest.MariaDB, "--autocommit=0", "--ssl-cert="+file("cert", leaf.PEM), "--ssl-key="+file("key", leaf.KeyPEM))
 	byAddress := server.Database()
 	byName := strings.Replace(byAddress, "127.0.0.1", "localhost", 1)

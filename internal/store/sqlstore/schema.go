@@ -147,7 +147,8 @@ func (d *dialect) readRow(ctx context.Context, tx querier, mode mode) (*storeRow
 		case rev < 0 || term < 0:
 			return fmt.Errorf("invalid revision %d or term %d", rev, term)
 		}
-		s.rev, s.lease.Term = uint64(rev), uint64(term)
+		s.rev = uint64(rev)
+		s.lease.Term = uint64(term)
 		found++
 		err := errors.Join(unhex(s.id[:], id), unhex(s.secret[:], secret))
 		if holder != "" {

@@ -75,9 +75,10 @@ func (p *pool) postgres(what string, u dburl.URL) error {
 	// recreated.
 	c.DefaultQueryExecMode = pgx.QueryExecModeExec
 	servers, names := servers(c)
-	p.dialect, p.name = postgresDialect(), fmt.Sprintf("%s postgres://%s/%s", what, strings.Join(names, ","), c.Database)
+	p.dialect = postgresDialect()
+	p.name = fmt.Sprintf("%s postgres://%s/%s", what, strings.Join(names, ","), c.Database)
 	wanted, _ := url.ParseQuery(u.Query)
-	if a := wanted.Get("target_session_attrs"); len(servers) < 2 || c.ValidateConnect != nil && a != "read-write" && a != "primary" {
+	if a := wanted.Get("target_session_attrs"); len(servers) < 2 || (c.ValidateConnect != nil && a != "read-write" && a != "primary") {
 		p.db = stdlib.OpenDB(*c) // there is one server, or the URL asks for a standby
 		return nil
 	}
@@ -88,7 +89,8 @@ func (p *pool) postgres(what string, u dburl.URL) error {
 		writer.ValidateConnect = pgconn.ValidateConnectTargetSessionAttrsReadWrite
 		h.all = append(h.all, host{stdlib.GetConnector(*writer), stdlib.GetConnector(*server)})
 	}
-	p.db, p.multiHost = sql.OpenDB(h), true
+	p.db = sql.OpenDB(h)
+	p.multiHost = true
 	return nil
 }
 
@@ -103,8 +105,12 @@ func servers(c *pgx.ConnConfig) (all []*pgx.ConnConfig, names []string) {
 			continue
 		}
 		one := c.Copy()
-		one.Host, one.Port, one.TLSConfig, one.Fallbacks = way.Host, way.Port, way.TLSConfig, nil
-		all, names = append(all, one), append(names, name)
+		one.Host = way.Host
+		one.Port = way.Port
+		one.TLSConfig = way.TLSConfig
+		one.Fallbacks = nil
+		all = append(all, one)
+		names = append(names, name)
 	}
 	return all, names
 }
@@ -123,7 +129,8 @@ func (p *pool) mysql(what string, u dburl.URL) error {
 	}
 	network, where, ok := strings.Cut(strings.TrimSuffix(u.Hosts, ")"), "(")
 	if !ok {
-		network, where = "tcp", u.Hosts
+		network = "tcp"
+		where = u.Hosts
 	}
 	h := &hosts{}
 	var names []string
@@ -135,15 +142,18 @@ func (p *pool) mysql(what string, u dburl.URL) error {
 			return fmt.Errorf("read the mysql URL for %s: %w: write %s", server, err, form)
 		}
 		mysqlSettings(c)
-		c.User, c.Passwd = u.User, u.Password
+		c.User = u.User
+		c.Passwd = u.Password
 		connector, err := mysqlConnector(c)
 		if err != nil {
 			return fmt.Errorf("read the mysql URL for %s: %w", server, err)
 		}
-		h.all, names = append(h.all, host{mysqlWriter{connector}, connector}), append(names, c.Addr)
+		h.all = append(h.all, host{mysqlWriter{connector}, connector})
+		names = append(names, c.Addr)
 		p.name = fmt.Sprintf("%s mysql://%s/%s", what, strings.Join(names, ","), c.DBName)
 	}
-	p.dialect, p.multiHost = mysqlDialect(), len(h.all) > 1
+	p.dialect = mysqlDialect()
+	p.multiHost = len(h.all) > 1
 	if p.multiHost {
 		p.db = sql.OpenDB(h)
 	} else {
@@ -156,7 +166,9 @@ func (p *pool) mysql(what string, u dburl.URL) error {
 func mysqlSettings(c *mysql.Config) {
 	c.InterpolateParams = true // one round trip per statement
 	c.Logger = &mysql.NopLogger{}
-	c.Timeout, c.ReadTimeout, c.WriteTimeout = connectTimeout, ioTimeout, ioTimeout
+	c.Timeout = connectTimeout
+	c.ReadTimeout = ioTimeout
+	c.WriteTimeout = ioTimeout
 	if c.Params == nil {
 		c.Params = map[string]string{}
 	}

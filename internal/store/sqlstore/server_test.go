@@ -187,7 +187,8 @@ func testReadOnly(t *testing.T, server *dbtest.Server) {
 	s := openAt(t, url)
 	save(t, s, 1)
 	db := dbtest.Name(url)
-	on, off := "ALTER DATABASE "+db+" SET default_transaction_read_only = on", "ALTER DATABASE "+db+" RESET default_transaction_read_only"
+	on := "ALTER DATABASE " + db + " SET default_transaction_read_only = on"
+	off := "ALTER DATABASE " + db + " RESET default_transaction_read_only"
 	if server.Kind == dbtest.MariaDB {
 		server.Exec(db, "CREATE USER reader@'%' IDENTIFIED BY 's3cret'", "GRANT SELECT, LOCK TABLES ON "+db+".* TO reader@'%'")
 	} else {
@@ -272,7 +273,8 @@ func testLostResponses(t *testing.T, server *dbtest.Server) {
 func testStalledTransaction(t *testing.T, server *dbtest.Server) {
 	url := server.Database()
 	a, b := openAt(t, url), openAt(t, url)
-	has, goOn := make(chan struct{}), make(chan struct{})
+	has := make(chan struct{})
+	goOn := make(chan struct{})
 	stopped := make(chan error, 1)
 	go func() {
 		stopped <- a.inStore(t.Context(), write, "stop", func(ctx context.Context, tx querier, _ *storeRow) error {

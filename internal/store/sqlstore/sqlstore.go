@@ -74,7 +74,8 @@ var (
 func (s *database) identify(ctx context.Context, tx querier) error {
 	now, err := s.readRow(ctx, tx, read)
 	if err == nil {
-		s.id, s.secret = now.id, now.secret
+		s.id = now.id
+		s.secret = now.secret
 	}
 	return err
 }
@@ -155,7 +156,8 @@ const (
 
 // batchLen returns how many of the first values one statement inserts. It is at least one.
 func batchLen[T any](values []T, size func(T) int) int {
-	n, bytes := 1, size(values[0])
+	n := 1
+	bytes := size(values[0])
 	for ; n < min(len(values), batch); n++ {
 		if bytes += size(values[n]); bytes > batchBytes {
 			break

@@ -85,7 +85,9 @@ func publishes(t *testing.T, s store.Store) {
 		t.Fatal(err)
 	}
 	big := bytes.Repeat([]byte{0, 1, 0xff, '\''}, 1<<19) // about the size of a table for 500,000 groups
-	one, two, three := []byte("one"), []byte("two"), []byte{}
+	one := []byte("one")
+	two := []byte("two")
+	three := []byte{}
 	first := manifest(core.Epoch{Term: 1, Seq: 1, Leader: incarnation(1)}, one, big)
 	first.Tables["a \"pool\" é"] = digest(one) // two pools may share a table
 	given := tablesOf(bytes.Clone(one), big)
@@ -144,7 +146,8 @@ func publishesMany(t *testing.T, s store.Store) {
 }
 
 func ordersEpochs(t *testing.T, s store.Store) {
-	one, two := []byte("one"), []byte("two")
+	one := []byte("one")
+	two := []byte("two")
 	now := manifest(core.Epoch{Era: 1, Term: 4, Seq: 2, Leader: incarnation(3)}, one)
 	if err := s.Publish(t.Context(), store.Lease{}, now, tablesOf(one)); err != nil {
 		t.Fatal(err)
@@ -400,7 +403,8 @@ func registersMembers(t *testing.T, s store.Store) {
 	}
 	register(a, a)
 	register(b, b, a)
-	a.Incarnation, a.Addr = incarnation(3), "10.0.0.1:7947" // simulate a restart
+	a.Incarnation = incarnation(3) // simulate a restart
+	a.Addr = "10.0.0.1:7947"
 	register(a, b, a)
 	register(a, b, a)
 	for name, m := range map[string]core.Member{"no id": {Addr: "a:1"}, "an id not UTF-8": {ID: "\xff"}, "an address not UTF-8": {ID: "c", Addr: "\xff"},

@@ -56,7 +56,9 @@ func (w *model) publish(ctx context.Context, s store.Store, rnd *rand.Rand) erro
 		m.Epoch = w.manifest.Epoch
 	}
 	m.Epoch.Seq += 3 - rnd.Uint64N(5)*uint64(rnd.IntN(2)) // usually a later epoch
-	given, all, whole := map[core.Digest][]byte{}, map[core.Digest][]byte{}, true
+	given := map[core.Digest][]byte{}
+	all := map[core.Digest][]byte{}
+	whole := true
 	for i := range rnd.IntN(4) {
 		b := make([]byte, rnd.IntN(3000))
 		for i := range b {
@@ -76,23 +78,25 @@ func (w *model) publish(ctx context.Context, s store.Store, rnd *rand.Rand) erro
 				whole = false
 			}
 		}
-		all[d], m.Tables[core.PoolID(fmt.Sprint("pool", i))] = b, d
+		all[d] = b
+		m.Tables[core.PoolID(fmt.Sprint("pool", i))] = d
 	}
 	err := s.Publish(ctx, l, m, given)
 	var want error
 	switch {
-	case l != w.last || l.Holder == (core.Incarnation{}) && l.Term > 0:
+	case l != w.last || (l.Holder == (core.Incarnation{}) && l.Term > 0):
 		want = store.Fenced
 	// Publishing the same manifest again succeeds.
 	case w.manifest != nil && m.Epoch == w.manifest.Epoch && maps.Equal(m.Tables, w.manifest.Tables):
-	case w.manifest != nil && m.Epoch.Compare(w.manifest.Epoch) <= 0 || !whole:
+	case (w.manifest != nil && m.Epoch.Compare(w.manifest.Epoch) <= 0) || !whole:
 		want = store.Conflict
 	}
 	if !errors.Is(err, want) {
 		return fmt.Errorf("publishing epoch %s with lease %+v (latest lease %+v) = %v, want %v", m.Epoch, l, w.last, err, want)
 	}
 	if want == nil {
-		w.manifest, w.tables = m, all
+		w.manifest = m
+		w.tables = all
 	}
 	return nil
 }

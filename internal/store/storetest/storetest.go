@@ -304,7 +304,8 @@ func random(rnd *rand.Rand, p core.PoolEdits) core.PoolEdits {
 		return core.PoolEdits{}
 	}
 	id := core.NodeID(fmt.Sprint("n", rnd.IntN(9)))
-	p.Weights, p.Holds = maps.Clone(p.Weights), maps.Clone(p.Holds)
+	p.Weights = maps.Clone(p.Weights)
+	p.Holds = maps.Clone(p.Holds)
 	switch rnd.IntN(5) {
 	case 0:
 		p.Nodes = slices.DeleteFunc(slices.Clone(p.Nodes), func(n core.Node) bool { return n.ID == id })

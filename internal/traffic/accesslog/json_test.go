@@ -48,7 +48,8 @@ func FuzzAppendString(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		want, have := decoded(t, ref), decoded(t, got)
+		want := decoded(t, ref)
+		have := decoded(t, got)
 		if whole := appendString(nil, s, math.MaxInt/2); len(whole) <= limit+len(`""`) {
 			if have != want {
 				t.Fatalf("appendString(%q) decodes to %q, want %q", s, have, want)

@@ -33,31 +33,47 @@ func full() *core.Record {
 // records returns the records of the golden file, in order.
 func records() []*core.Record {
 	retried := full()
-	retried.Why, retried.Tries, retried.Queued, retried.Spilled = core.WhyRetry, 3, 1_500_000, true
+	retried.Why = core.WhyRetry
+	retried.Tries = 3
+	retried.Queued = 1_500_000
+	retried.Spilled = true
 	retried.Left = core.LeftNode{Node: "10.0.0.6:8080", Status: 503}
 	retried.Wait = 730_000_000
 	refused := &core.Record{Start: mono.Time(start), Proto: "HTTP/1.1", Status: 400, Reason: "head_invalid",
 		Cause: `the request line holds "\" `, Client: netip.MustParseAddr("::ffff:192.0.2.1"), Nanos: 42_000}
 	failed := full()
-	failed.Status, failed.Reason, failed.Cause, failed.Fault = 502, "node_unreachable", "10.0.0.7:8080: connection refused",
-		core.FaultRefused
-	failed.NodeNanos, failed.Panic, failed.Why = 0, true, core.WhyPanic
+	failed.Status = 502
+	failed.Reason = "node_unreachable"
+	failed.Cause = "10.0.0.7:8080: connection refused"
+	failed.Fault = core.FaultRefused
+	failed.NodeNanos = 0
+	failed.Panic = true
+	failed.Why = core.WhyPanic
 	failed.Left = core.LeftNode{Node: "10.0.0.6:8080", Fault: core.FaultReset}
 	upgraded := full()
-	upgraded.Status, upgraded.Upgraded, upgraded.Aborted, upgraded.Fault = 101, true, true, core.FaultClientGone
+	upgraded.Status = 101
+	upgraded.Upgraded = true
+	upgraded.Aborted = true
+	upgraded.Fault = core.FaultClientGone
 	hostile := full()
 	hostile.Key = []byte("a\"b\\c\xff\x00\x1b[2J\u009b")
-	hostile.Host, hostile.Target = `x","status":200,"y":"`, "/\r\n{\"ts\":0}/\u2028é"
+	hostile.Host = `x","status":200,"y":"`
+	hostile.Target = "/\r\n{\"ts\":0}/\u2028é"
 	hostile.Client = netip.MustParseAddr(`fe80::1%","status":"200`)
 	keyless := full()
-	keyless.Key, keyless.Why = nil, core.WhyBalance
+	keyless.Key = nil
+	keyless.Why = core.WhyBalance
 	empty := full()
 	empty.Key = []byte{}
 	long := full()
 	long.Key = bytes.Repeat([]byte("0123456789"), 100)
 	moved := full()
-	moved.ClientPort, moved.Nanos, moved.ClosedBy = 50123, int64(90*time.Minute), core.ClosedByRoost
-	moved.Moved, moved.MovedTo, moved.MoveCause = true, "b2", core.MovedByDrain
+	moved.ClientPort = 50123
+	moved.Nanos = int64(90 * time.Minute)
+	moved.ClosedBy = core.ClosedByRoost
+	moved.Moved = true
+	moved.MovedTo = "b2"
+	moved.MoveCause = core.MovedByDrain
 	return []*core.Record{full(), retried, refused, failed, upgraded, hostile, keyless, empty, long, {}, moved}
 }
 

@@ -87,7 +87,8 @@ func Open(where string, log *slog.Logger) (*Log, error) {
 		if err != nil {
 			return nil, err
 		}
-		l.path, l.out = where, f
+		l.path = where
+		l.out = f
 	}
 	n := min(1<<bits.Len(uint(2*runtime.GOMAXPROCS(0)-1)), maxBuffers)
 	l.wake = make(chan struct{}, 1)
@@ -130,7 +131,7 @@ func (l *Log) Write(r *core.Record, listener string, mask Mask) {
 		b.data = appendLine(b.data, r, listener, mask)
 		wakeNow := before <= cap(b.data)/2 && len(b.data) > cap(b.data)/2
 		b.locked.Store(false)
-		if wakeNow || !l.dirty.Load() && l.dirty.CompareAndSwap(false, true) {
+		if wakeNow || (!l.dirty.Load() && l.dirty.CompareAndSwap(false, true)) {
 			select {
 			case l.wake <- struct{}{}:
 			default: // a wakeup is already pending
@@ -303,6 +304,7 @@ func (l *Log) switchTo(f *os.File) {
 	if err := l.out.(*os.File).Close(); err != nil {
 		l.log.Error("failed to close the old access log", "err", err)
 	}
-	l.out, l.torn = f, false
+	l.out = f
+	l.torn = false
 	l.log.Info("access log reopened", "file", l.path)
 }

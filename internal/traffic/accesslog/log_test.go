@@ -322,7 +322,8 @@ func TestLogRecoversAfterFullDisk(t *testing.T) {
 		t.Skip("this system has no /dev/full")
 	}
 	dir := t.TempDir()
-	path, roomy := filepath.Join(dir, "access.log"), filepath.Join(dir, "roomy")
+	path := filepath.Join(dir, "access.log")
+	roomy := filepath.Join(dir, "roomy")
 	if err := os.Symlink("/dev/full", path); err != nil {
 		t.Fatal(err)
 	}

@@ -26,7 +26,7 @@ func MaskFor(s *core.Snapshot, r *core.Record) Mask {
 }
 
 func (m Mask) hidesKey(rt *core.Route, key []byte) bool {
-	return m.Show == core.ShowKeysNone || m.Show == core.ShowKeysAuto && route.IsSecretKey(rt, key)
+	return m.Show == core.ShowKeysNone || (m.Show == core.ShowKeysAuto && route.IsSecretKey(rt, key))
 }
 
 func (m Mask) appendHash(dst, value []byte) []byte {
@@ -44,7 +44,7 @@ func (m Mask) appendHash(dst, value []byte) []byte {
 func (m Mask) appendURL(dst []byte, name, url string, limit int, rt *core.Route) []byte {
 	path, query, hasQuery := strings.Cut(url, "?")
 	secretPath := strings.HasPrefix(path, "/") && route.HasSecretCapture(rt)
-	if m.Show == core.ShowKeysAll || !hasQuery && !secretPath {
+	if m.Show == core.ShowKeysAll || (!hasQuery && !secretPath) {
 		return appendText(dst, name, url, limit)
 	}
 	b := maskedURL{mask: m}

@@ -21,7 +21,9 @@ func TestCredentialsAreHashed(t *testing.T) {
 	r := full()
 	r.Route.Keys = []core.KeyProgram{key}
 	route.AddPattern(&r.Route.Match, "/reset/{token}/*")
-	r.Key, r.Target, r.Referer = []byte("k"), "/reset/a/b?Access_%74oken=c&page=2&t=d&api_key=&sid", "https://h/?x=1&password=e"
+	r.Key = []byte("k")
+	r.Target = "/reset/a/b?Access_%74oken=c&page=2&t=d&api_key=&sid"
+	r.Referer = "https://h/?x=1&password=e"
 	masked := "/reset/" + hidden("a") + "/b?Access_%74oken=" + hidden("c") + "&page=2&t=" + hidden("d") + "&api_key=&sid"
 	type fields struct{ Key, Target, Referer string }
 	for show, want := range map[core.ShowKeys]fields{
@@ -29,7 +31,8 @@ func TestCredentialsAreHashed(t *testing.T) {
 		core.ShowKeysAll:  {"k", r.Target, r.Referer},
 	} {
 		var got fields
-		mask, line := Mask{Show: show, Hash: hash}, make([]byte, 0, maxLine)
+		mask := Mask{Show: show, Hash: hash}
+		line := make([]byte, 0, maxLine)
 		if err := json.Unmarshal(appendLine(line, r, "web", mask), &got); err != nil || got != want {
 			t.Errorf("Show=%v: the line decodes to %+v, %v; want %+v", show, got, err, want)
 		}

@@ -15,7 +15,7 @@ const minRetransmits = 2
 // true, the host is already reported as unreachable, and one retransmission is enough.
 func Unacked(fd int, reported bool) bool {
 	i, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
-	return err == nil && i.Unacked > 0 && (i.Retransmits >= minRetransmits || reported && i.Retransmits > 0)
+	return err == nil && i.Unacked > 0 && (i.Retransmits >= minRetransmits || (reported && i.Retransmits > 0))
 }
 
 // minTimeout is the kernel's shortest time before a retransmission. It doubles with each one.

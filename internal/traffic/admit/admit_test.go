@@ -114,7 +114,8 @@ func TestHomesOmitNodesThatTheKeyCannotUse(t *testing.T) {
 }
 
 func TestOnlyAFirstAttemptWaitsForItsHome(t *testing.T) {
-	p, k := pool(), &core.Key{Hash: key}
+	p := pool()
+	k := &core.Key{Hash: key}
 	p.Live.AwayTime.Store(int64(100 * ms))
 	if got := admit.AwaitedHome(p, k, &pick.Request{}, now); got != core.NoNode {
 		t.Errorf("AwaitedHome = %d while the home has a slot, want none", got)
@@ -234,7 +235,8 @@ func TestKeyThatGaveWayIsRefusedFirstForASecond(t *testing.T) {
 }
 
 func TestKeyThatHasOutgrownItsRowWaitsForNoHome(t *testing.T) {
-	p, tag := pool(), keyload.Tag(key)
+	p := pool()
+	tag := keyload.Tag(key)
 	const requests = 100
 	var counter *keyload.Counter
 	for range requests {

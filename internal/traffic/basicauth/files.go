@@ -66,7 +66,8 @@ func (c *Checker) load(names, keep []string) {
 		c.cache = newCache()
 		close(c.needed)
 	}
-	before, files := *c.files.Load(), map[string]*file{}
+	before := *c.files.Load()
+	files := map[string]*file{}
 	for _, name := range keep {
 		files[name] = before[name]
 	}

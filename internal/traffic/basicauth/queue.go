@@ -64,7 +64,7 @@ func (q *queue) add(id jobID, client network, name, password []byte, done func(R
 		}
 	}
 	// The first request of a job is always accepted, so that the limit cannot exclude a client.
-	accepted := j != nil && (j.waiters == nil || len(j.waiters) < maxWaiters && q.waiting < maxWaiting)
+	accepted := j != nil && (j.waiters == nil || (len(j.waiters) < maxWaiters && q.waiting < maxWaiting))
 	if accepted {
 		j.waiters = append(j.waiters, done)
 		q.waiting++

@@ -17,7 +17,8 @@ func (c *Checker) work(ctx context.Context) {
 	lowerPriority()
 	var resume time.Time
 	for j := c.queue.next(ctx); j != nil; j = c.queue.next(ctx) {
-		began, used := time.Now(), c.cpuTime()
+		began := time.Now()
+		used := c.cpuTime()
 		result := c.verify(j)
 		c.queue.finish(j, result)
 		if result.Verdict != Wrong {

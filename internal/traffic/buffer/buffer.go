@@ -90,7 +90,8 @@ func (p *Pool) Reserve(b *Buffer, n int) *Buffer {
 	case cap(b.B)-len(b.B) >= n:
 		return b
 	case b.Off >= max(n, cap(b.B)/2):
-		b.B, b.Off = b.B[:copy(b.B, b.Bytes())], 0
+		b.B = b.B[:copy(b.B, b.Bytes())]
+		b.Off = 0
 		return b
 	}
 	larger := p.Get(len(b.Bytes()) + max(n, len(b.Bytes())/2))
@@ -104,7 +105,8 @@ func (p *Pool) Put(b *Buffer) {
 	p.Lent--
 	for i, size := range bufferSizes {
 		if cap(b.B) == size {
-			b.B, b.Off = b.B[:0], 0
+			b.B = b.B[:0]
+			b.Off = 0
 			p.free[i].Put(b, p.Share(p.maxFree(size)/size))
 			return
 		}
@@ -136,7 +138,8 @@ func (p *Pool) maxFree(size int) int {
 
 // GetBlock returns a buffer for a part of a long request body.
 func (p *Pool) GetBlock() *Buffer {
-	p.manyBlocks, p.usedBlocks = true, true
+	p.manyBlocks = true
+	p.usedBlocks = true
 	return p.Get(BlockSize)
 }
 

@@ -53,7 +53,9 @@ func Begin(t *core.Table, last core.Census) *Counter {
 				slices.Sort(top[:])
 			}
 		}
-		c.before, c.crowded, c.fullest = last.Slots, max(minLarge, total/uint32(slots/4)), max(top[0], 1)
+		c.before = last.Slots
+		c.crowded = max(minLarge, total/uint32(slots/4))
+		c.fullest = max(top[0], 1)
 	}
 	return c
 }
@@ -61,14 +63,15 @@ func Begin(t *core.Table, last core.Census) *Counter {
 // Add counts a connection with key k. It returns true at most once per group: for a large group,
 // or for one in the fullest slots. The caller should then call Name, unless the key is secret.
 func (c *Counter) Add(k core.KeyHash, stray bool) (name bool) {
-	slot, keys := k>>c.shift, c.census.Keys
+	slot := k >> c.shift
+	keys := c.census.Keys
 	c.census.Slots[slot]++
 	c.ranges.Add(core.FineRange(k))
-	if c.before != nil && c.before[slot] >= c.crowded && (len(keys) < maxCandidates || keys[k] > 0) || c.table.Exception(k) != nil {
+	if (c.before != nil && c.before[slot] >= c.crowded && (len(keys) < maxCandidates || keys[k] > 0)) || c.table.Exception(k) != nil {
 		keys[k]++
 		name = keys[k] == minLarge
 	}
-	if name || c.before != nil && c.before[slot] >= c.fullest && len(c.census.Names) < maxNamed {
+	if name || (c.before != nil && c.before[slot] >= c.fullest && len(c.census.Names) < maxNamed) {
 		_, named := c.census.Names[k]
 		name = !named
 	}

@@ -18,7 +18,8 @@ func TestLargeGroupsAndExceptionsAreListedByKey(t *testing.T) {
 	table.Pages[0].SetExceptions([]core.Exception{{Key: moved, Cause: core.MovedGroup}})
 	var got core.Census
 	for _, want := range []map[core.KeyHash]uint32{{moved: 1}, {moved: 1, large: 500, neighbour: 500}} {
-		c, rnd := Begin(table, got), rand.New(rand.NewPCG(1, 1))
+		c := Begin(table, got)
+		rnd := rand.New(rand.NewPCG(1, 1))
 		for i := range 50_000 {
 			c.Add(core.KeyHash(rnd.Uint64()), i < 2000)
 		}

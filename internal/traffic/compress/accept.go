@@ -64,10 +64,11 @@ func parseWeight(parameter string) int {
 	}
 	name, value, _ := strings.Cut(parameter, "=")
 	whole, fraction, _ := strings.Cut(trim(value), ".")
-	if !is(trim(name), "q") || whole != "" && whole != "0" && whole != "1" {
+	if !is(trim(name), "q") || (whole != "" && whole != "0" && whole != "1") {
 		return 0
 	}
-	weight, scale := 0, 100
+	weight := 0
+	scale := 100
 	for _, c := range []byte(fraction) {
 		if c < '0' || c > '9' {
 			return 0
@@ -85,7 +86,7 @@ func parseWeight(parameter string) int {
 // unless the body is streamed: pieces may then be small, and only gzip's refer to earlier ones.
 func (r *Request) Coding(streamed bool) Coding {
 	coding := Gzip
-	if lead := r.weight(Zstd) - r.weight(Gzip); lead > 0 || lead == 0 && !streamed {
+	if lead := r.weight(Zstd) - r.weight(Gzip); lead > 0 || (lead == 0 && !streamed) {
 		coding = Zstd
 	}
 	if r.ranged || r.noTransform || !r.accepts(coding) || r.weight(coding) < r.identity {

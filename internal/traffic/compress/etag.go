@@ -43,7 +43,7 @@ func (r *Request) AppendCondition(dst []byte, name, value string, reads bool) []
 		dst = append(dst, before...)
 		// A shared cache also lists copies that this client cannot decode. With a range, If-Match
 		// has the purpose of If-Range.
-		if revalidates && !r.accepts(coding) || reads && r.ranged {
+		if (revalidates && !r.accepts(coding)) || (reads && r.ranged) {
 			dst = append(dst, coding.tagSuffix()...)
 		}
 		value = after
@@ -59,7 +59,7 @@ func (r *Request) CopyTag(list, tag string) string {
 		listed, list = cutTag(list)
 		opaque, weak := strings.CutPrefix(listed, "W/")
 		before, coding, after := cutSuffix(opaque)
-		if rest, ok := strings.CutPrefix(tag, before); ok && rest == after && (r.accepts(coding) || weak && coding == Identity) {
+		if rest, ok := strings.CutPrefix(tag, before); ok && rest == after && (r.accepts(coding) || (weak && coding == Identity)) {
 			return listed
 		}
 	}

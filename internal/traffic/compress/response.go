@@ -66,7 +66,7 @@ func CoversBody(name string) bool {
 // Eligible reports whether the fields allow compression. A 304 usually has no media type, so it is
 // eligible without one.
 func (r *Response) Eligible(status uint16) bool {
-	return !r.unchanged && (r.compressible || status == 304 && !r.hasType)
+	return !r.unchanged && (r.compressible || (status == 304 && !r.hasType))
 }
 
 // Types returns common media types that are compressed, for programs that need a list. Roost also

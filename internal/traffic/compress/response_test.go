@@ -65,7 +65,7 @@ func FuzzResponseFields(f *testing.F) {
 		before := Inspect(line)
 		got := string(EditFields(before.AppendVary([]byte(status+line)), len(status), Zstd))
 		lines, ok := strings.CutPrefix(got, status)
-		if after := Inspect(lines); !ok || after.StrongTag != "" && after.StrongTag == before.StrongTag || !after.varies || after.Eligible(200) || strings.Count(got, "\n") != strings.Count(got, "\r\n") {
+		if after := Inspect(lines); !ok || (after.StrongTag != "" && after.StrongTag == before.StrongTag) || !after.varies || after.Eligible(200) || strings.Count(got, "\n") != strings.Count(got, "\r\n") {
 			t.Errorf("EditFields(%q) = %q; want the same status line, CRLF line ends, Vary, a different ETag if strong, and no second compression", line, got)
 		}
 	})

@@ -71,7 +71,8 @@ func TestPiecesFormOneStream(t *testing.T) {
 			}
 			at += len(piece)
 			if !last && r.IntN(pieces) == 0 {
-				cut, bodyAtCut = len(out), at
+				cut = len(out)
+				bodyAtCut = at
 			}
 		}
 		if got, err := decode(s.Coding, out); err != nil || !bytes.Equal(got, body) {

@@ -69,7 +69,8 @@ func (c *Case) Short(i int) (*Case, bool) {
 		return nil, false
 	}
 	short := *c
-	short.Steps, short.Alone = []Step{{Text: all[:i]}}, true
+	short.Steps = []Step{{Text: all[:i]}}
+	short.Alone = true
 	return &short, true
 }
 
@@ -166,7 +167,8 @@ func Corpus(text string) (all []*Case, err error) {
 				c.Splits = true
 			case "early":
 				a := c.answer()
-				a.Early, a.Text = a.Early+a.Text, ""
+				a.Early = a.Early + a.Text
+				a.Text = ""
 			case "ends":
 				c.answer().After = Ends
 			case "resets":

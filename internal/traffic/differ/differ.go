@@ -116,8 +116,9 @@ func (r *receiver) receive(conn net.Conn) {
 		r.b = append(r.b, b[:n]...)
 		if err != nil {
 			var t net.Error
-			r.over, r.stuck = true, errors.As(err, &t) && t.Timeout()
-			r.reset = r.reset || err != io.EOF && !r.stuck
+			r.over = true
+			r.stuck = errors.As(err, &t) && t.Timeout()
+			r.reset = r.reset || (err != io.EOF && !r.stuck)
 		}
 		r.mu.Unlock()
 		r.more.Broadcast()

@@ -57,7 +57,8 @@ func (m *Message) read(b string, over, answer bool, method string) (n int, head 
 	}
 	lines := strings.Split(b[from:from+end], "\r\n")
 	n = from + end + 4
-	m.Start, m.Fields = lines[0], lines[1:]
+	m.Start = lines[0]
+	m.Fields = lines[1:]
 	m.Wrong = m.judge(answer)
 	if m.Wrong != "" {
 		return n, true
@@ -74,7 +75,8 @@ func (m *Message) read(b string, over, answer bool, method string) (n int, head 
 	case "chunks":
 		n += m.chunks(rest)
 	case "close", "tunnel":
-		m.Body, m.Whole = rest, over
+		m.Body = rest
+		m.Whole = over
 		n += len(rest)
 	}
 	return n, true
@@ -83,7 +85,7 @@ func (m *Message) read(b string, over, answer bool, method string) (n int, head 
 // judge validates the head, and returns the problem or "".
 func (m *Message) judge(answer bool) string {
 	for _, l := range append([]string{m.Start}, m.Fields...) {
-		if i := strings.IndexFunc(l, func(c rune) bool { return c < ' ' && c != '\t' || c == 0x7f }); i >= 0 {
+		if i := strings.IndexFunc(l, func(c rune) bool { return (c < ' ' && c != '\t') || c == 0x7f }); i >= 0 {
 			return "a control character"
 		}
 	}
@@ -100,7 +102,8 @@ func (m *Message) judge(answer bool) string {
 			return "a field line without a name"
 		}
 	}
-	lengths, codings := m.values("Content-Length"), m.values("Transfer-Encoding")
+	lengths := m.values("Content-Length")
+	codings := m.values("Transfer-Encoding")
 	switch {
 	case len(codings) > 0 && len(lengths) > 0:
 		return "a length beside a coding"
@@ -138,14 +141,14 @@ func (m *Message) chunks(b string) int {
 		line, _, ok := strings.Cut(b[at:], "\r\n")
 		size, _, _ := strings.Cut(line, ";")
 		switch {
-		case strings.ContainsAny(line, "\n\x00") || strings.Contains(line, "\r") && ok:
+		case strings.ContainsAny(line, "\n\x00") || (strings.Contains(line, "\r") && ok):
 			m.Wrong = "a control character in a chunk's size"
 			return at
 		case !ok:
 			return at
 		}
 		n, err := strconv.ParseUint(strings.TrimRight(size, " \t"), 16, 62)
-		if err != nil || len(size) > 0 && (size[0] == '+' || strings.Contains(size, "_")) {
+		if err != nil || (len(size) > 0 && (size[0] == '+' || strings.Contains(size, "_"))) {
 			m.Wrong = "invalid chunk size"
 			return at
 		}
@@ -172,7 +175,7 @@ func (m *Message) chunks(b string) int {
 func (m *Message) trailers(b string, at int) int {
 	for {
 		line, _, ok := strings.Cut(b[at:], "\r\n")
-		if name, _, colon := strings.Cut(line, ":"); strings.ContainsAny(line, "\n\x00") || ok && line != "" && (!colon || !token(name)) {
+		if name, _, colon := strings.Cut(line, ":"); strings.ContainsAny(line, "\n\x00") || (ok && line != "" && (!colon || !token(name))) {
 			m.Wrong = "invalid trailer line"
 			return at
 		}

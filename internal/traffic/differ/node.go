@@ -147,7 +147,9 @@ func (n *Node) accept() {
 // response.
 func (n *Node) begin(answers []Answer) {
 	n.mu.Lock()
-	n.answers, n.got, n.responded = answers, nil, nil
+	n.answers = answers
+	n.got = nil
+	n.responded = nil
 	n.mu.Unlock()
 }
 
@@ -190,7 +192,8 @@ func (n *Node) recordRequest(m *Message) Answer {
 	if number <= len(n.answers) {
 		a = n.answers[number-1]
 	}
-	a.Early, a.Text = strings.ReplaceAll(a.Early, "\\N", fmt.Sprint(number)), strings.ReplaceAll(a.Text, "\\N", fmt.Sprint(number))
+	a.Early = strings.ReplaceAll(a.Early, "\\N", fmt.Sprint(number))
+	a.Text = strings.ReplaceAll(a.Text, "\\N", fmt.Sprint(number))
 	n.responded = append(n.responded, a)
 	return a
 }
@@ -236,10 +239,11 @@ func (n *Node) serve(c net.Conn) {
 			}
 			if m.Whole && strings.HasPrefix(a.Early+a.Text, "HTTP/1.1 101") {
 				tunnel = true
-				m.Framing, m.Body = "tunnel", string(b[size:])
+				m.Framing = "tunnel"
+				m.Body = string(b[size:])
 				break
 			}
-			if m.Whole || a.Text == "" && a.Early != "" {
+			if m.Whole || (a.Text == "" && a.Early != "") {
 				switch a.After {
 				case Resets:
 					c.(*net.TCPConn).SetLinger(0)

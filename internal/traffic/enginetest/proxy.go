@@ -102,7 +102,9 @@ func (set *Setup) listenerView() core.ListenerView {
 			panic(err)
 		}
 		bound.PoolID = "pool"
-		view.Routes, view.FieldNames, view.NeedsSNI = append(view.Routes, bound), want, view.NeedsSNI || route.NeedsHello(rt)
+		view.Routes = append(view.Routes, bound)
+		view.FieldNames = want
+		view.NeedsSNI = view.NeedsSNI || route.NeedsHello(rt)
 	}
 	return view
 }
@@ -180,7 +182,9 @@ func (p *Proxy) close() {
 func (p *Proxy) record(r *core.Record) {
 	c := *r
 	// The record's strings and bytes are valid only during this call.
-	c.Method, c.Host, c.Target = clone(r.Method), clone(r.Host), clone(r.Target)
+	c.Method = clone(r.Method)
+	c.Host = clone(r.Host)
+	c.Target = clone(r.Target)
 	c.Key = slices.Clone(r.Key)
 	p.mu.Lock()
 	p.records = append(p.records, c)

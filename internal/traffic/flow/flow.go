@@ -87,7 +87,8 @@ func (m *Meter) Add(n int, now mono.Time) Level {
 		for want > Slow && perPeriod < want.threshold()/2 {
 			want--
 		}
-		m.period, m.count = period, 0
+		m.period = period
+		m.count = 0
 	}
 	m.add(n >> 10)
 	if want < Top && (int(m.count)<<10) >= (want+1).threshold() {

@@ -40,13 +40,16 @@ func FuzzGrant(f *testing.F) {
 		if done, err := parser.Parse([]byte(text), &h); !done || err != nil {
 			return
 		}
-		want, present := "", false
+		want := ""
+		present := false
 		for _, field := range h.Fields {
 			if !present && strings.EqualFold(field.Name.In(text), "x-org") {
-				want, present = field.Value.In(text), true
+				want = field.Value.In(text)
+				present = true
 			}
 		}
-		r, slots := core.Request{Present: 0b11}, []string{"accept", "x-org"}
+		r := core.Request{Present: 0b11}
+		slots := []string{"accept", "x-org"}
 		r.Fields[0], r.Fields[1] = "*/*", "forged"
 		var g Grant
 		g.Add([]string{"X-Org"}, &h, text)

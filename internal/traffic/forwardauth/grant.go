@@ -73,7 +73,8 @@ func Hide(name string, r *core.Request, slots []string) {
 // client's. As for other fields, the first of several values counts. r then points into lines.
 func Expose(lines string, r *core.Request, slots []string) {
 	for lines != "" && len(slots) > 0 {
-		colon, end := strings.IndexByte(lines, ':'), strings.IndexByte(lines, '\n')
+		colon := strings.IndexByte(lines, ':')
+		end := strings.IndexByte(lines, '\n')
 		for slot, name := range slots {
 			if r.Present&(1<<slot) == 0 && route.SameField(name, lines[:colon]) {
 				r.Fields[slot] = lines[colon+len(": ") : end-len("\r")]

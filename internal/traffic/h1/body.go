@@ -224,7 +224,9 @@ func (b *Body) framingByte(c byte) Reason {
 		if c != '\n' {
 			return ErrChunkEndMissing
 		}
-		b.part, b.digits, b.ext = inSize, 0, 0
+		b.part = inSize
+		b.digits = 0
+		b.ext = 0
 	}
 	return 0
 }
@@ -257,9 +259,11 @@ func (b *Body) countExtension() Reason {
 
 // trailerLine parses the line of the trailer section that begins at in[i:].
 func (b *Body) trailerLine(in []byte, i int) (Event, int, []byte, Reason) {
-	maxBytes, maxFields := MaxTrailer, uint8(MaxTrailerFields)
+	maxBytes := MaxTrailer
+	maxFields := uint8(MaxTrailerFields)
 	if b.response {
-		maxBytes, maxFields = MaxResponseTrailer, MaxResponseTrailerFields
+		maxBytes = MaxResponseTrailer
+		maxFields = MaxResponseTrailerFields
 	}
 	room := maxBytes - int(b.trailerBytes)
 	line := in[i:min(len(in), i+room)]
@@ -294,7 +298,7 @@ func (b *Body) Raw() int64 {
 		return 0
 	case b.Framing == ByClose || b.Framing == Tunnel:
 		return -1
-	case b.Framing == ByLength || b.Framing == ByChunks && b.part == inData:
+	case b.Framing == ByLength || (b.Framing == ByChunks && b.part == inData):
 		return b.left
 	}
 	return 0
@@ -302,7 +306,7 @@ func (b *Body) Raw() int64 {
 
 // Skip records that n of the bytes reported by Raw were forwarded.
 func (b *Body) Skip(n int64) {
-	if raw := b.Raw(); n < 0 || raw >= 0 && n > raw {
+	if raw := b.Raw(); n < 0 || (raw >= 0 && n > raw) {
 		panic("h1: Skip past the end of the payload")
 	}
 	switch b.Framing {
@@ -318,7 +322,7 @@ func (b *Body) Skip(n int64) {
 
 // Done reports whether the body's end was reached.
 func (b *Body) Done() bool {
-	return b.Framing == NoBody || b.part == ended || b.Framing == ByLength && b.left == 0
+	return b.Framing == NoBody || b.part == ended || (b.Framing == ByLength && b.left == 0)
 }
 
 // EOF handles the end of the input. It returns nil if that ends the body (ByClose, Tunnel) or the

@@ -109,7 +109,8 @@ func drain(b Body, in []byte, cuts ...int) (d drained) {
 			if used < 0 || used > len(given) || len(payload) > used {
 				panic(fmt.Sprintf("Next consumed %d of %d bytes and returned %d bytes of payload, want payload <= consumed <= input", used, len(given), len(payload)))
 			}
-			d.used, rest = d.used+used, rest[used:]
+			d.used = d.used + used
+			rest = rest[used:]
 			d.payload += string(payload)
 			if err != nil {
 				d.reason = err.(Reason)
@@ -122,7 +123,7 @@ func drain(b Body, in []byte, cuts ...int) (d drained) {
 				name, value := b.Field.Name, b.Field.Value
 				d.trailer += string(given[name.Off:name.End]) + "=" + string(given[value.Off:value.End]) + ";"
 			}
-			if (ev == Data) != (len(payload) > 0) || ev != NeedMore && ev != End && used == 0 {
+			if (ev == Data) != (len(payload) > 0) || (ev != NeedMore && ev != End && used == 0) {
 				panic("Next returned an event without consuming input, or a payload that does not match the event")
 			}
 			if (ev == End) != b.Done() && ev != Data {

@@ -96,7 +96,8 @@ func spanTarget(b []byte) int {
 	i := 0
 	for ; i+8 <= len(b); i += 8 {
 		x := binary.LittleEndian.Uint64(b[i:])
-		del, hash := x^ones*0x7f, x^ones*'#'
+		del := x ^ ones*0x7f
+		hash := x ^ ones*'#'
 		if other := ((x-ones*'!')&^x | (del-ones)&^del | (hash-ones)&^hash | x) & highs; other != 0 {
 			return i + bits.TrailingZeros64(other)/8
 		}
@@ -104,7 +105,7 @@ func spanTarget(b []byte) int {
 	return i + span(b[i:], isTarget)
 }
 
-func isText(c byte) bool { return c >= ' ' && c != 0x7f || c == '\t' }
+func isText(c byte) bool { return (c >= ' ' && c != 0x7f) || c == '\t' }
 
 // equalFold reports whether b equals s, ignoring case. s must consist of lower-case letters, digits
 // and "-:/", and b must contain no control characters. Under those conditions, setting bit 5 maps

@@ -87,7 +87,9 @@ type lineReader struct {
 // spans. used is the length of the complete line including its ending, or 0 if more input is
 // needed. An empty line yields a field without a name.
 func (l *lineReader) read(b []byte, base uint32) (f Field, used int, _ Reason) {
-	i, name, colon := l.scan, l.name, l.colon
+	i := l.scan
+	name := l.name
+	colon := l.colon
 	if colon == 0 {
 		if name == 0 {
 			i += spanName(b[i:])
@@ -102,7 +104,8 @@ func (l *lineReader) read(b []byte, base uint32) (f Field, used int, _ Reason) {
 				i++
 			}
 			if i == len(b) {
-				l.scan, l.name = i, name
+				l.scan = i
+				l.name = name
 				return f, 0, 0
 			}
 		}
@@ -117,11 +120,15 @@ func (l *lineReader) read(b []byte, base uint32) (f Field, used int, _ Reason) {
 	if l.bareLF || len(b) < i+2 || b[i] != '\r' || b[i+1] != '\n' {
 		var r Reason
 		if end, r = l.end(b[i:], ErrFieldValueInvalid); end == 0 {
-			l.scan, l.name, l.colon = i, name, colon
+			l.scan = i
+			l.name = name
+			l.colon = colon
 			return f, 0, r
 		}
 	}
-	l.scan, l.name, l.colon = 0, 0, 0
+	l.scan = 0
+	l.name = 0
+	l.colon = 0
 	from, to := colon+1, i
 	for from < to && (b[from] == ' ' || b[from] == '\t') {
 		from++

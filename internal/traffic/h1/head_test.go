@@ -95,7 +95,8 @@ func TestHeadParsingIgnoresInputSplits(t *testing.T) {
 				t.Errorf("kind %d, %s: head split at %d gives %+v, want %+v", k, m.name, n, o, whole)
 			}
 			// The prefix alone, in one piece and byte by byte.
-			prefix, dripped := parse(k, tight, in[:n]), parse(k, tight, in[:n], every...)
+			prefix := parse(k, tight, in[:n])
+			dripped := parse(k, tight, in[:n], every...)
 			if prefix != dripped {
 				t.Errorf("kind %d, %s: the first %d bytes fed byte by byte give %+v, want %+v as in one piece", k, m.name, n, dripped, prefix)
 			}
@@ -285,7 +286,7 @@ func TestByteClassesMatchTheirDefinitions(t *testing.T) {
 			b := []byte("abcdefgh\xe9\tcdefghabcd")
 			b[i] = byte(c)
 			want := len(b)
-			if c < ' ' && c != '\t' || c == 0x7f {
+			if (c < ' ' && c != '\t') || c == 0x7f {
 				want = i
 			}
 			if got := spanText(b); got != want {

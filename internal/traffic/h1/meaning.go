@@ -48,7 +48,8 @@ func (p *Parser) applyField(b []byte, f Field, h *Head) (r Reason) {
 		if h.HasHost {
 			return ErrHostDuplicate
 		}
-		h.HasHost, h.Host = true, f.Value
+		h.HasHost = true
+		h.Host = f.Value
 		if _, _, ok := hostPort(value); !ok && len(value) > 0 {
 			return ErrHostInvalid
 		}
@@ -82,11 +83,13 @@ func (p *Parser) checkHead(b []byte, h *Head) Reason {
 	case !h.Chunked && h.Length <= 0:
 	case h.Kind == Response && h.Status < 200 && h.Status != 101 && h.Length > 0:
 		return ErrContentForbidden // the content could be mistaken for the next head
-	case h.Kind == Response && (h.Status < 200 || h.Status == 204 || h.Status == 304 && h.Chunked):
+	case h.Kind == Response && (h.Status < 200 || h.Status == 204 || (h.Status == 304 && h.Chunked)):
 		// These responses end with their head, regardless of their fields (RFC 9112, 6.3). Some
 		// servers declare content anyway, and some of them send it, or at least the last chunk. The
 		// connection therefore must not be reused.
-		h.Chunked, h.Length, h.Close = false, -1, true
+		h.Chunked = false
+		h.Length = -1
+		h.Close = true
 	case twice:
 		return ErrLengthAndChunked
 	case h.Kind == Request && (h.Method == TRACE || h.Method == CONNECT): // RFC 9110, 9.3.8 and 9.3.6
@@ -100,7 +103,7 @@ func (p *Parser) checkHead(b []byte, h *Head) Reason {
 // so it switches protocols regardless. In other responses the field is only an advertisement, so an
 // invalid value is ignored.
 func (p *Parser) checkUpgrade(b []byte, h *Head) (r Reason) {
-	if p.upgrades == 0 || h.Status != 101 && (!p.upgrade || h.Minor == 0) {
+	if p.upgrades == 0 || (h.Status != 101 && (!p.upgrade || h.Minor == 0)) {
 		return 0
 	}
 	if p.upgrades > 1 {
@@ -218,7 +221,7 @@ func checkTransferCoding(b []byte, value Span) Reason {
 		coding := b[el.Off:el.End]
 		n := span(coding, isToken)
 		parameters := bytes.TrimLeft(coding[n:], " \t")
-		if n == 0 || len(parameters) > 0 && parameters[0] != ';' {
+		if n == 0 || (len(parameters) > 0 && parameters[0] != ';') {
 			return ErrTransferEncodingInvalid
 		}
 		if equalFold(coding[:n], "chunked") && (more || len(parameters) > 0) {
@@ -286,7 +289,7 @@ func checkProtocols(b []byte, value Span) Reason {
 		var el Span
 		el, rest, more = cutElement(b, rest)
 		name, version, versioned := bytes.Cut(b[el.Off:el.End], []byte("/"))
-		if span(name, isToken) < len(name) || span(version, isToken) < len(version) || versioned && (len(name) == 0 || len(version) == 0) {
+		if span(name, isToken) < len(name) || span(version, isToken) < len(version) || (versioned && (len(name) == 0 || len(version) == 0)) {
 			return ErrUpgradeInvalid
 		}
 	}
@@ -296,7 +299,8 @@ func checkProtocols(b []byte, value Span) Reason {
 // cutElement splits off the first element of a comma-separated list, and trims the white space
 // around it. The element may be empty.
 func cutElement(b []byte, list Span) (element, rest Span, more bool) {
-	element, rest = list, Span{list.End, list.End}
+	element = list
+	rest = Span{list.End, list.End}
 	if n := bytes.IndexByte(b[list.Off:list.End], ','); n >= 0 {
 		more = true
 		element.End = list.Off + uint32(n)
@@ -323,7 +327,8 @@ func hostPort(b []byte) (host []byte, port int, ok bool) {
 		}
 		n++
 	}
-	host, b = b[:n], b[n:]
+	host = b[:n]
+	b = b[n:]
 	switch {
 	case n == 0:
 		return nil, 0, false

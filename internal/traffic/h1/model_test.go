@@ -76,7 +76,8 @@ func (w *model) list(name string) (els []string) {
 }
 
 func sameHost(host, authority string, port string) bool {
-	h, a := hostport.FindStringSubmatch(host), hostport.FindStringSubmatch(authority)
+	h := hostport.FindStringSubmatch(host)
+	a := hostport.FindStringSubmatch(authority)
 	number := func(s string) int {
 		if s == "" {
 			s = port
@@ -132,17 +133,23 @@ func read(k Kind, l Limits, in []byte) (w model, ok bool) {
 		}
 		w.fields = append(w.fields, [2]string{m[1], m[2]})
 	}
-	minor, method, status := w.start[0], "", w.start[1]
+	minor := w.start[0]
+	method := ""
+	status := w.start[1]
 	if k == Request {
-		minor, method, status = w.start[2], w.start[0], ""
+		minor = w.start[2]
+		method = w.start[0]
+		status = ""
 	}
 	old := minor == "0"
 
 	w.length = -1
-	lengths, codings := w.values("Content-Length"), w.values("Transfer-Encoding")
+	lengths := w.values("Content-Length")
+	codings := w.values("Transfer-Encoding")
 	switch {
 	case k == Response:
-		lengths, codings = w.list("Content-Length"), nil
+		lengths = w.list("Content-Length")
+		codings = nil
 		for _, v := range w.values("Transfer-Encoding") {
 			if strings.EqualFold(v, "identity") {
 				w.close = true
@@ -155,7 +162,7 @@ func read(k Kind, l Limits, in []byte) (w model, ok bool) {
 	}
 	for _, v := range lengths {
 		n, _ := strconv.ParseInt(v, 10, 64)
-		if !digits.MatchString(v) || w.length >= 0 && w.length != n {
+		if !digits.MatchString(v) || (w.length >= 0 && w.length != n) {
 			return w, false
 		}
 		w.length = n
@@ -172,7 +179,9 @@ func read(k Kind, l Limits, in []byte) (w model, ok bool) {
 		case method == "TRACE", method == "CONNECT", strings.HasPrefix(status, "1") && status != "101" && w.length > 0:
 			return w, false
 		case status == "204", strings.HasPrefix(status, "1"), status == "304" && w.chunked:
-			w.chunked, w.length, w.close = false, -1, true
+			w.chunked = false
+			w.length = -1
+			w.close = true
 		case twice:
 			return w, false
 		}
@@ -207,7 +216,7 @@ func read(k Kind, l Limits, in []byte) (w model, ok bool) {
 	if len(w.options) > 8 {
 		return w, false
 	}
-	if v := w.values("Upgrade"); len(v) > 0 && (asked && !old || status == "101") {
+	if v := w.values("Upgrade"); len(v) > 0 && ((asked && !old) || status == "101") {
 		bad := slices.ContainsFunc(v, func(s string) bool { return !strings.EqualFold(s, v[0]) })
 		for _, p := range w.list("Upgrade") {
 			bad = bad || !protocol.MatchString(p)
@@ -227,12 +236,13 @@ func read(k Kind, l Limits, in []byte) (w model, ok bool) {
 		if !old && !strings.EqualFold(v, "100-continue") && v != "" {
 			return w, false
 		}
-		w.expect = w.expect || !old && v != ""
+		w.expect = w.expect || (!old && v != "")
 	}
 	for _, v := range w.list("TE") {
 		w.trailers = w.trailers || strings.EqualFold(v, "trailers")
 	}
-	target, port := w.start[1], "80"
+	target := w.start[1]
+	port := "80"
 	w.origin = target
 	var raw []byte
 	for _, r := range target {
@@ -243,7 +253,9 @@ func read(k Kind, l Limits, in []byte) (w model, ok bool) {
 	}
 	switch m := uri.FindStringSubmatch(target); {
 	case method == "CONNECT":
-		w.form, w.authority, w.origin = AuthorityForm, target, ""
+		w.form = AuthorityForm
+		w.authority = target
+		w.origin = ""
 		h := hostport.FindStringSubmatch(target)
 		if !validHost(target) || h[2] == "" {
 			return w, false
@@ -253,7 +265,10 @@ func read(k Kind, l Limits, in []byte) (w model, ok bool) {
 	case target == "*" && method == "OPTIONS":
 		w.form = AsteriskForm
 	case m != nil && validHost(m[2]):
-		w.form, w.scheme, w.authority, w.origin = AbsoluteForm, m[1], m[2], m[3]
+		w.form = AbsoluteForm
+		w.scheme = m[1]
+		w.authority = m[2]
+		w.origin = m[3]
 		if len(w.scheme) == 5 {
 			port = "443"
 		}
@@ -316,7 +331,8 @@ func compare(k Kind, l Limits, in []byte) error {
 
 // unchunk is the reference model of a chunked Body. complete is false if the message is truncated or invalid.
 func unchunk(in []byte) (payload, trailer string, used int, complete bool) {
-	text, ahead := string(in), 0
+	text := string(in)
+	ahead := 0
 	for {
 		size, rest, found := strings.Cut(text, "\r\n")
 		m := sizeLine.FindStringSubmatch(latin([]byte(size)))
@@ -361,7 +377,7 @@ func unchunk(in []byte) (payload, trailer string, used int, complete bool) {
 func compareBody(in []byte) error {
 	d := drain(Body{Framing: ByChunks}, in)
 	payload, trailer, used, complete := unchunk(in)
-	if d.done != complete || d.payload != payload || d.trailer != trailer || complete && d.used != used {
+	if d.done != complete || d.payload != payload || d.trailer != trailer || (complete && d.used != used) {
 		return fmt.Errorf("body gives %+v; want payload %q, trailer %q, used %d, done %v as in the model", d, payload, trailer, used, complete)
 	}
 	return nil
@@ -387,7 +403,8 @@ func standard(l Limits, in []byte) error {
 	case err != nil:
 		return fmt.Errorf("net/http rejects a request that h1 accepts: %w", err)
 	}
-	fields, theirs := map[string][]string{}, map[string][]string{}
+	fields := map[string][]string{}
+	theirs := map[string][]string{}
 	for _, f := range h.Fields {
 		if f.ID != Host && f.ID != Trailer && f.ID != TransferEncoding {
 			name := http.CanonicalHeaderKey(f.Name.In(text))

@@ -63,7 +63,8 @@ func (p *Parser) Reset(k Kind) {
 func (p *Parser) Parse(b []byte, h *Head) (done bool, err error) {
 	if p.stage < complete {
 		if r := p.parse(b, h); r != 0 {
-			p.stage, p.reason = refused, r
+			p.stage = refused
+			p.reason = r
 		}
 	}
 	if p.stage == refused {

@@ -17,7 +17,8 @@ func (p *Parser) method(b []byte, h *Head) (ok bool, _ Reason) {
 		if b[1] != '\n' {
 			return false, ErrBareCR
 		}
-		p.line, p.scan = 2, 2
+		p.line = 2
+		p.scan = 2
 	}
 	p.scan += span(b[p.scan:], isToken)
 	if p.scan-p.line > maxMethod {
@@ -168,7 +169,9 @@ func (p *Parser) phrase(b []byte, h *Head) (ok bool, _ Reason) {
 	if r == ErrBareLF {
 		// Scripts and small devices end lines with a bare LF. This is unambiguous if the whole head
 		// does so (RFC 9112, 2.2), because a parser that looks for CRLF finds no end of the head.
-		p.reader.bareLF, n, r = true, 1, 0
+		p.reader.bareLF = true
+		n = 1
+		r = 0
 	}
 	p.line = p.scan + n
 	return n > 0, r
@@ -220,16 +223,19 @@ func parseTarget(b []byte, h *Head) Reason {
 		if !ok || port < 0 { // CONNECT has no default port (RFC 9110, 9.3.6)
 			return ErrTargetForm
 		}
-		h.Form, h.Authority = AuthorityForm, h.Target
+		h.Form = AuthorityForm
+		h.Authority = h.Target
 		return 0
 	case t[0] == '/':
-		h.Form, h.Origin = OriginForm, h.Target
+		h.Form = OriginForm
+		h.Origin = h.Target
 		return 0
 	case len(t) == 1 && t[0] == '*':
 		if h.Method != OPTIONS {
 			return ErrTargetForm
 		}
-		h.Form, h.Origin = AsteriskForm, h.Target
+		h.Form = AsteriskForm
+		h.Origin = h.Target
 		return 0
 	}
 	return parseAbsoluteForm(b, t, h)

@@ -38,7 +38,8 @@ type Lines struct {
 
 // Append appends a field line, with a colon and one space between name and value.
 func (l *Lines) Append(dst []byte, f *Field) []byte {
-	colon, end := f.Name.End, f.Value.End
+	colon := f.Name.End
+	end := f.Value.End
 	if f.Value.Off != colon+2 || l.Text[colon+1] != ' ' || l.Text[end] != '\r' {
 		return AppendField(l.Flush(dst), f.Name.In(l.Text), f.Value.In(l.Text))
 	}

@@ -103,7 +103,10 @@ func (f *Frame) Parse(b []byte) (int, error) {
 	if len(b) < HeaderSize {
 		return 0, nil
 	}
-	f.Size, f.Type, f.Flags, f.Stream = int(b[0])<<16|int(b[1])<<8|int(b[2]), Type(b[3]), b[4], Uint31(b[5:])
+	f.Size = int(b[0])<<16 | int(b[1])<<8 | int(b[2])
+	f.Type = Type(b[3])
+	f.Flags = b[4]
+	f.Stream = Uint31(b[5:])
 	if f.Size > MaxFrame {
 		return 0, Error{FrameSizeError, "a frame is larger than 16 KiB"}
 	}
@@ -111,26 +114,33 @@ func (f *Frame) Parse(b []byte) (int, error) {
 		return 0, nil
 	}
 	f.Payload = b[HeaderSize : HeaderSize+f.Size]
-	rightStream, rightSize := true, true
+	rightStream := true
+	rightSize := true
 	switch f.Type {
 	case Data, Headers, Continuation:
 		rightStream = f.Stream != 0
 	case Priority:
-		rightStream, rightSize = f.Stream != 0, f.Size == 5
+		rightStream = f.Stream != 0
+		rightSize = f.Size == 5
 	case RSTStream:
-		rightStream, rightSize = f.Stream != 0, f.Size == 4
+		rightStream = f.Stream != 0
+		rightSize = f.Size == 4
 	case Settings:
-		rightStream, rightSize = f.Stream == 0, f.Size%settingSize == 0 && (f.Flags&Ack == 0 || f.Size == 0)
+		rightStream = f.Stream == 0
+		rightSize = f.Size%settingSize == 0 && (f.Flags&Ack == 0 || f.Size == 0)
 	case PushPromise:
 		return 0, Error{ProtocolError, "server push is not allowed"}
 	case Ping:
-		rightStream, rightSize = f.Stream == 0, f.Size == 8
+		rightStream = f.Stream == 0
+		rightSize = f.Size == 8
 	case GoAway:
-		rightStream, rightSize = f.Stream == 0, f.Size >= 8
+		rightStream = f.Stream == 0
+		rightSize = f.Size >= 8
 	case WindowUpdate:
 		rightSize = f.Size == 4
 	case PriorityUpdate:
-		rightStream, rightSize = f.Stream == 0, f.Size >= 4
+		rightStream = f.Stream == 0
+		rightSize = f.Size >= 4
 	}
 	switch {
 	case !rightStream:
@@ -150,7 +160,7 @@ func (f *Frame) unwrap() error {
 		}
 		p = p[1 : len(p)-int(p[0])]
 	}
-	if f.Type == Priority || f.Type == Headers && f.Flags&hasPriority != 0 {
+	if f.Type == Priority || (f.Type == Headers && f.Flags&hasPriority != 0) {
 		if len(p) < 5 {
 			return Error{FrameSizeError, "frame is too short for its priority fields"}
 		}

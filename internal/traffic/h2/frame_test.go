@@ -48,7 +48,7 @@ func TestFramesAreParsedOrRejected(t *testing.T) {
 		for err == nil && f.Type == Settings && len(f.Payload) > 0 {
 			_, err = f.NextSetting()
 		}
-		if why, _ := err.(Error); why.Code != tc.code || err == nil && (n != len(tc.bytes) || string(f.Payload) != tc.payload) {
+		if why, _ := err.(Error); why.Code != tc.code || (err == nil && (n != len(tc.bytes) || string(f.Payload) != tc.payload)) {
 			t.Errorf("%s: Parse = %d, %v with payload %q; want code %v and, without an error, %d bytes with payload %q", name, n, err, f.Payload, tc.code, len(tc.bytes), tc.payload)
 		}
 	}
@@ -91,18 +91,22 @@ func FuzzFrame(f *testing.F) {
 			}
 			return
 		}
-		h, valid, payload := want.Header(), true, b[HeaderSize:][:want.Header().Length]
+		h := want.Header()
+		valid := true
+		payload := b[HeaderSize:][:want.Header().Length]
 		switch want := want.(type) {
 		case *http2.DataFrame:
 			payload = want.Data()
 		case *http2.HeadersFrame:
-			payload, valid = want.HeaderBlockFragment(), want.Priority.StreamDep != h.StreamID
+			payload = want.HeaderBlockFragment()
+			valid = want.Priority.StreamDep != h.StreamID
 		case *http2.PriorityFrame:
-			payload, valid = nil, want.StreamDep != h.StreamID
+			payload = nil
+			valid = want.StreamDep != h.StreamID
 		case *http2.PushPromiseFrame:
 			valid = false
 		}
-		if taken != valid || taken && (n != HeaderSize+int(h.Length) || got.Stream != h.StreamID || !bytes.Equal(got.Payload, payload)) {
+		if taken != valid || (taken && (n != HeaderSize+int(h.Length) || got.Stream != h.StreamID || !bytes.Equal(got.Payload, payload))) {
 			t.Fatalf("Parse gives %+v (accepted: %t), want %v (accepted: %t) as in x/net/http2", got, taken, want, valid)
 		}
 		for cut := range n {

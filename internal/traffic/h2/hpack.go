@@ -60,7 +60,8 @@ func (t *Table) add(name, value []byte) {
 		for i, e := range t.entries[t.evicted:] {
 			t.entries[i] = entry{e.name - gone, e.value - gone, e.end - gone}
 		}
-		t.entries, t.evicted = t.entries[:len(t.entries)-t.evicted], 0
+		t.entries = t.entries[:len(t.entries)-t.evicted]
+		t.evicted = 0
 	}
 	at := len(t.text)
 	t.text = append(append(t.text, name...), value...)
@@ -79,7 +80,9 @@ type decoder struct {
 
 // begin starts decoding a block, and applies any leading table size updates (RFC 7541, 4.2).
 func (d *decoder) begin(t *Table, block []byte) {
-	d.table, d.block, d.err = t, block, nil
+	d.table = t
+	d.block = block
+	d.err = nil
 	for d.err == nil && len(d.block) > 0 && d.block[0]&0xe0 == 0x20 {
 		if size := d.integer(5); size > maxTable {
 			d.err = ErrTableSize
@@ -131,7 +134,8 @@ func (d *decoder) literal(index int) {
 
 // integer reads an integer whose prefix is the low bits of the next byte (RFC 7541, 5.1).
 func (d *decoder) integer(bits int) int {
-	b, most := d.block, 1<<bits-1
+	b := d.block
+	most := 1<<bits - 1
 	n := int(b[0]) & most
 	if n < most {
 		d.block = b[1:]
@@ -187,7 +191,8 @@ func appendInteger(dst []byte, first byte, bits, n int) []byte {
 
 // appendField appends a field whose name is in lower case.
 func appendField(dst, name, value []byte) []byte {
-	index, kind := staticIndex[string(name)], byte(0)
+	index := staticIndex[string(name)]
+	kind := byte(0)
 	switch string(name) {
 	case "authorization", "proxy-authorization", "cookie", "set-cookie":
 		kind = 0x10 // never indexed, even by later proxies (RFC 7541, 7.1.3)

@@ -47,7 +47,8 @@ func TestInvalidBlocksEndTheConnection(t *testing.T) {
 func TestHPACKTableMatchesReferenceInBoundedMemory(t *testing.T) {
 	var block bytes.Buffer
 	var table Table
-	rnd, ref := rand.New(rand.NewPCG(1, 1)), hpack.NewEncoder(&block)
+	rnd := rand.New(rand.NewPCG(1, 1))
+	ref := hpack.NewEncoder(&block)
 	text := func() string { return strings.Repeat("a\xff-"[rnd.IntN(3):], 1<<rnd.IntN(1+rnd.IntN(13))) }
 	for i := range 5000 {
 		for rnd.IntN(20) == 0 {
@@ -112,7 +113,7 @@ func FuzzHuffman(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		for _, coded := range [][]byte{b, hpack.AppendHuffmanString(nil, string(b))} {
 			want, err := hpack.HuffmanDecodeToString(coded)
-			if got, ok := huffman.decode(nil, coded); ok != (err == nil) || ok && string(got) != want {
+			if got, ok := huffman.decode(nil, coded); ok != (err == nil) || (ok && string(got) != want) {
 				t.Fatalf("huffman.decode(%x) = %q, %v; want %q (error %v) as in x/net", coded, got, ok, want, err)
 			}
 		}

@@ -64,9 +64,18 @@ type Head struct {
 // the table. Once the text exceeds limit bytes, further fields are dropped, because a parser with
 // that limit will reject the head anyway. The error is an [Error].
 func (r *Reader) Decode(t *Table, block []byte, limit int) error {
-	r.has, r.fields, r.cookies, r.hasHost, r.length, r.trailers = 0, r.fields[:0], r.cookies[:0], false, -1, false
-	r.urgency, r.hasKey, r.tooLarge, r.malformed = DefaultUrgency, false, false, ""
-	d, regular := &r.decoder, false
+	r.has = 0
+	r.fields = r.fields[:0]
+	r.cookies = r.cookies[:0]
+	r.hasHost = false
+	r.length = -1
+	r.trailers = false
+	r.urgency = DefaultUrgency
+	r.hasKey = false
+	r.tooLarge = false
+	r.malformed = ""
+	d := &r.decoder
+	regular := false
 	for d.begin(t, block); d.next(); {
 		switch {
 		case r.malformed != "" || r.tooLarge:
@@ -82,7 +91,8 @@ func (r *Reader) Decode(t *Table, block []byte, limit int) error {
 			r.takePseudo(d.name, d.value)
 		}
 	}
-	d.table, d.block = nil, nil
+	d.table = nil
+	d.block = nil
 	return d.err
 }
 
@@ -98,7 +108,8 @@ func isOneLine(value []byte) bool {
 func (r *Reader) takePseudo(name, value []byte) {
 	for i, known := range [pseudoFields]string{":method", ":scheme", ":authority", ":path", ":protocol", ":status"} {
 		if string(name) == known && r.has&(1<<i) == 0 {
-			r.pseudo[i], r.has = append(r.pseudo[i][:0], value...), r.has|1<<i
+			r.pseudo[i] = append(r.pseudo[i][:0], value...)
+			r.has = r.has | 1<<i
 			return
 		}
 	}
@@ -120,11 +131,12 @@ func (r *Reader) takeField(name, value []byte) {
 		if r.hasHost {
 			r.malformed = "duplicate Host field"
 		}
-		r.host, r.hasHost = append(r.host[:0], value...), true
+		r.host = append(r.host[:0], value...)
+		r.hasHost = true
 		return
 	case "content-length":
 		n, ok := decimal(value)
-		if !ok || r.length >= 0 && (n != r.length || r.has&(1<<status) == 0) { // as in HTTP/1.1, a response may repeat the value
+		if !ok || (r.length >= 0 && (n != r.length || r.has&(1<<status) == 0)) { // as in HTTP/1.1, a response may repeat the value
 			r.malformed = "Content-Length is not a single number"
 		}
 		r.length = n
@@ -144,7 +156,7 @@ func (r *Reader) takeField(name, value []byte) {
 			if i == 0 || name[i-1] == '-' { // some HTTP/1.1 programs need canonical capitalization
 				r.fields[at+i] = c - 'a' + 'A'
 			}
-		case c <= ' ' || c >= 0x7f || c == ':' || 'A' <= c && c <= 'Z': // RFC 9113, 8.2.1
+		case c <= ' ' || c >= 0x7f || c == ':' || ('A' <= c && c <= 'Z'): // RFC 9113, 8.2.1
 			r.malformed = "invalid character in a field name"
 		}
 	}
@@ -164,7 +176,9 @@ func decimal(digits []byte) (n int64, ok bool) {
 // ended the stream. rnd is a random number, used for the key that a WebSocket needs in HTTP/1.1.
 func (r *Reader) Request(ended bool, rnd uint64) (Head, error) {
 	const usual = 1<<method | 1<<scheme | 1<<path
-	verb, target, host := r.pseudo[method], r.pseudo[path], r.host
+	verb := r.pseudo[method]
+	target := r.pseudo[path]
+	host := r.host
 	h := Head{Length: r.length, Urgency: r.urgency, IsHEAD: string(verb) == "HEAD", Tunnel: r.has&(1<<protocol) != 0}
 	// As in net/http, an empty :authority is ignored if Host is present.
 	if r.has&(1<<authority) != 0 && (len(r.pseudo[authority]) > 0 || !r.hasHost) {
@@ -176,10 +190,11 @@ func (r *Reader) Request(ended bool, rnd uint64) (Head, error) {
 	case r.hasHost && !bytes.EqualFold(host, r.host):
 		return h, Malformed("Host differs from :authority")
 	case connect && r.has == 1<<method|1<<authority:
-		target, ended = host, true // rejected later, as in HTTP/1.1
+		target = host // rejected later, as in HTTP/1.1
+		ended = true
 	case r.has&^(1<<authority|1<<protocol) != usual || connect != h.Tunnel:
 		return h, Malformed("invalid pseudo-header fields for a request")
-	case len(verb) == 0 || bytes.IndexByte(verb, ' ') >= 0 || len(target) == 0 || target[0] != '/' && string(target) != "*":
+	case len(verb) == 0 || bytes.IndexByte(verb, ' ') >= 0 || len(target) == 0 || (target[0] != '/' && string(target) != "*"):
 		return h, Malformed(":method or :path is not valid")
 	case ended && r.length > 0:
 		return h, Malformed("the body is shorter than Content-Length")
@@ -199,7 +214,8 @@ func (r *Reader) Request(ended bool, rnd uint64) (Head, error) {
 			binary.BigEndian.PutUint64(key[:], rnd)
 			text = base64.StdEncoding.AppendEncode(append(text, "\r\nSec-WebSocket-Key: "...), key[:])
 		}
-		text, h.Length = append(text, "\r\n"...), -1
+		text = append(text, "\r\n"...)
+		h.Length = -1
 	case !ended:
 		h.Chunked = r.length < 0 || r.trailers // only a chunked body can have trailers
 	case string(verb) == "POST" || string(verb) == "PUT" || string(verb) == "PATCH":
@@ -213,14 +229,16 @@ func (r *Reader) Request(ended bool, rnd uint64) (Head, error) {
 // the reason phrase for a status.
 func (r *Reader) Response(s *Sender, ended bool, phrase func(int) string) (Head, error) {
 	code, ok := decimal(r.pseudo[status])
-	h, declared := Head{Length: r.length, Interim: code < 200}, r.length
+	h := Head{Length: r.length, Interim: code < 200}
+	declared := r.length
 	switch {
 	case r.malformed != "":
 		return h, r.malformed
-	case r.has != 1<<status || !ok || len(r.pseudo[status]) != 3 || code == 101 || h.Interim && ended:
+	case r.has != 1<<status || !ok || len(r.pseudo[status]) != 3 || code == 101 || (h.Interim && ended):
 		return h, Malformed("invalid pseudo-header fields for a response")
 	case h.Interim || code == 204:
-		h.Length, declared = 0, -1
+		h.Length = 0
+		declared = -1
 	case s.IsHEAD || code == 304:
 		h.Length = 0
 	case ended && r.length > 0:

@@ -106,7 +106,7 @@ func TestFieldBlockIsTranslatedOrRejected(t *testing.T) {
 	var r Reader // reused, to check that no state leaks from one block to the next
 	for _, tc := range headCases {
 		h, _, err := r.head(t, tc.fields, tc.ended)
-		if _, malformed := err.(Malformed); malformed != (tc.want == "") || !malformed && string(h.Text) != strings.ReplaceAll(tc.want+"||", "|", "\r\n") {
+		if _, malformed := err.(Malformed); malformed != (tc.want == "") || (!malformed && string(h.Text) != strings.ReplaceAll(tc.want+"||", "|", "\r\n")) {
 			t.Errorf("fields %q translate to %q, %v; want %q (empty means Malformed)", tc.fields, h.Text, err, tc.want)
 		}
 	}
@@ -163,11 +163,11 @@ func FuzzHead(f *testing.F) {
 		if kind == h1.Response {
 			body = h1.ResponseBody(&got, h1.GET)
 		}
-		if !done || r.tooLarge || got.Size != len(text) || got.Chunked != h.Chunked || !h.Chunked && body.Raw() != max(0, h.Length) {
+		if !done || r.tooLarge || got.Size != len(text) || got.Chunked != h.Chunked || (!h.Chunked && body.Raw() != max(0, h.Length)) {
 			t.Fatalf("h1 parses %q as %+v, want one whole head within the limit, with Chunked=%t and length %d", text, got, h.Chunked, h.Length)
 		}
 		if kind == h1.Request && got.Method != h1.CONNECT &&
-			(ended && !body.Done() || got.Target.In(text) != string(r.pseudo[path]) || !h.Tunnel && got.MethodName.In(text) != string(r.pseudo[method])) {
+			((ended && !body.Done()) || got.Target.In(text) != string(r.pseudo[path]) || (!h.Tunnel && got.MethodName.In(text) != string(r.pseudo[method]))) {
 			t.Fatalf("h1 parses %q as %+v, want method %q, target %q, and no body if the stream ended", text, got, r.pseudo[method], r.pseudo[path])
 		}
 	})

@@ -74,13 +74,15 @@ func (s *Sender) Send(o *Output, text []byte) []byte {
 // Close ends a body that is close-delimited in HTTP/1.1. It does nothing for other bodies.
 func (s *Sender) Close(o *Output) {
 	if s.part == untilClose {
-		o.Frames, s.part = AppendHeader(o.Frames, Data, EndStream, s.Stream, 0), done
+		o.Frames = AppendHeader(o.Frames, Data, EndStream, s.Stream, 0)
+		s.part = done
 	}
 }
 
 func (s *Sender) sendHead(o *Output, text []byte) []byte {
 	start, text := cutLine(text)
-	at, code := o.beginBlock(), int64(0)
+	at := o.beginBlock()
+	code := int64(0)
 	if s.IsRequest {
 		o.Frames = s.appendRequestLine(o.Frames, start, text)
 	} else {
@@ -92,7 +94,8 @@ func (s *Sender) sendHead(o *Output, text []byte) []byte {
 		}
 		o.Frames = appendPseudo(o.Frames, statusIndex, digits)
 	}
-	length, chunked := int64(-1), false
+	length := int64(-1)
+	chunked := false
 	var buf [64]byte
 	line, text := cutLine(text)
 	for ; len(line) > 0; line, text = cutLine(text) {
@@ -121,7 +124,8 @@ func (s *Sender) sendHead(o *Output, text []byte) []byte {
 	case chunked:
 		s.part = beforeChunk
 	case length > 0:
-		s.part, s.left = inBody, length
+		s.part = inBody
+		s.left = length
 	default:
 		s.part = untilClose
 	}
@@ -148,18 +152,21 @@ func (s *Sender) appendRequestLine(dst, start, fields []byte) []byte {
 }
 
 func (s *Sender) sendData(o *Output, text []byte) []byte {
-	n, flags := min(len(text), o.Room, MaxFrame), uint8(0)
+	n := min(len(text), o.Room, MaxFrame)
+	flags := uint8(0)
 	if s.part != untilClose {
 		n = int(min(int64(n), s.left))
 		switch s.left -= int64(n); {
 		case s.left > 0:
 		case s.part == inBody || string(text[n:]) == "\r\n0\r\n\r\n":
-			s.part, flags = done, EndStream
+			s.part = done
+			flags = EndStream
 		default:
 			s.part = beforeChunk
 		}
 	}
-	o.Frames, o.Room = append(AppendHeader(o.Frames, Data, flags, s.Stream, n), text[:n]...), o.Room-n
+	o.Frames = append(AppendHeader(o.Frames, Data, flags, s.Stream, n), text[:n]...)
+	o.Room = o.Room - n
 	return text[n:]
 }
 
@@ -178,7 +185,8 @@ func (s *Sender) readChunkSize(text []byte) []byte {
 
 func (s *Sender) sendTrailers(o *Output, text []byte) []byte {
 	if s.trailers == nil && string(text) == "\r\n" {
-		o.Frames, s.part = AppendHeader(o.Frames, Data, EndStream, s.Stream, 0), done
+		o.Frames = AppendHeader(o.Frames, Data, EndStream, s.Stream, 0)
+		s.part = done
 		return nil
 	}
 	at := o.beginBlock()
@@ -191,7 +199,8 @@ func (s *Sender) sendTrailers(o *Output, text []byte) []byte {
 		var line []byte
 		if line, text = cutLine(text); len(line) == 0 {
 			o.endBlock(at, s.Stream, true)
-			s.part, s.trailers = done, nil
+			s.part = done
+			s.trailers = nil
 			return nil
 		}
 		name, value := cutField(buf[:0], line)
@@ -219,7 +228,8 @@ func (o *Output) beginBlock() int {
 // frames if needed.
 func (o *Output) endBlock(at int, stream uint32, last bool) {
 	o.ShrinkTable = false
-	t, flags := Headers, uint8(0)
+	t := Headers
+	flags := uint8(0)
 	if last {
 		flags = EndStream
 	}

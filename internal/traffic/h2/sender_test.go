@@ -19,8 +19,10 @@ import (
 func send(t *testing.T, s Sender, room int, pieces ...string) string {
 	var got strings.Builder
 	var wire bytes.Buffer
-	ref, o := http2.NewFramer(nil, &wire), Output{ShrinkTable: true}
-	ref.ReadMetaHeaders, s.Stream = hpack.NewDecoder(maxTable, nil), 1
+	ref := http2.NewFramer(nil, &wire)
+	o := Output{ShrinkTable: true}
+	ref.ReadMetaHeaders = hpack.NewDecoder(maxTable, nil)
+	s.Stream = 1
 	ref.SetMaxReadFrameSize(MaxFrame)
 	read := func() (data int) {
 		wire.Write(o.Frames)
@@ -51,7 +53,7 @@ func send(t *testing.T, s Sender, room int, pieces ...string) string {
 		for text := []byte(piece); ; o.Room = room {
 			before := o.Room
 			text = s.Send(&o, text)
-			if n := read(); n != before-o.Room || o.Room < 0 || o.Room > 0 && len(text) > 0 {
+			if n := read(); n != before-o.Room || o.Room < 0 || (o.Room > 0 && len(text) > 0) {
 				t.Fatalf("Send wrote %d bytes of DATA, used %d of a window of %d and left %d unsent; want the window charged exactly, and input left only if it is used up", n, before-o.Room, before, len(text))
 			}
 			if len(text) == 0 {
@@ -95,7 +97,8 @@ func TestMessageIsUnchangedByFlowControlSplits(t *testing.T) {
 }
 
 func TestOnlyTheNextBlockShrinksTheTable(t *testing.T) {
-	s, o := Sender{Stream: 1}, Output{ShrinkTable: true}
+	s := Sender{Stream: 1}
+	o := Output{ShrinkTable: true}
 	s.Send(&o, []byte("HTTP/1.1 100 \r\n\r\nHTTP/1.1 204 \r\n\r\n"))
 	if want := slices.Concat(frame(Headers, EndHeaders, 1, "\x20\x08\x03100"), frame(Headers, EndHeaders|EndStream, 1, "\x89")); !bytes.Equal(o.Frames, want) {
 		t.Errorf("frames = %x, want %x", o.Frames, want)
@@ -109,7 +112,8 @@ func FuzzSender(f *testing.F) {
 	f.Add(make([]byte, 2*MaxFrame+1), uint16(60000), uint16(60000), uint16(60000), uint8(0))
 	f.Fuzz(func(t *testing.T, body []byte, chunk, room, field uint16, trailers uint8) {
 		value := strings.Repeat("v", int(field))
-		pieces, want := []string{"HTTP/1.1 200 OK\r\nA: " + value + "\r\nTransfer-Encoding: chunked\r\n\r\n"}, "[:status=200 a="+value+"]"+string(body)
+		pieces := []string{"HTTP/1.1 200 OK\r\nA: " + value + "\r\nTransfer-Encoding: chunked\r\n\r\n"}
+		want := "[:status=200 a=" + value + "]" + string(body)
 		for part := range slices.Chunk(body, 1+int(chunk)) {
 			pieces = append(pieces, fmt.Sprintf("%x\r\n%s\r\n", len(part), part))
 		}
@@ -132,10 +136,12 @@ func TestTranslatingAllocatesNothing(t *testing.T) {
 	var r Reader
 	var table Table
 	var o Output
-	request, response := frame(Headers, EndHeaders, 1, string(encode(post+"|cookie=a|priority=u=1, i|te=trailers"))), encode(":status=200|server=s")
+	request := frame(Headers, EndHeaders, 1, string(encode(post+"|cookie=a|priority=u=1, i|te=trailers")))
+	response := encode(":status=200|server=s")
 	body := []byte("4\r\nbody\r\n0\r\nGrpc-Status: 0\r\n\r\n")
 	forward := func(s Sender, h Head, err error) {
-		o.Frames, o.Room = o.Frames[:0], 4
+		o.Frames = o.Frames[:0]
+		o.Room = 4
 		s.Send(&o, h.Text)
 		if s.Send(&o, body); err != nil || !s.Done() {
 			t.Fatalf("forwarding a message: error %v, Done() = %t; want nil, true", err, s.Done())

@@ -53,7 +53,8 @@ type code struct {
 }
 
 func newCode(lengths [257]uint8) *code {
-	c, word := &code{}, uint32(0)
+	c := &code{}
+	word := uint32(0)
 	for bits := uint8(1); bits <= 30; bits++ {
 		word <<= 1
 		for symbol, n := range lengths {
@@ -62,12 +63,14 @@ func newCode(lengths [257]uint8) *code {
 			}
 			for rest := uint32(0); bits <= 8 && rest < 1<<(8-bits); rest++ {
 				s := &c.short[word<<(8-bits)|rest]
-				s.symbol, s.bits = uint8(symbol), bits
+				s.symbol = uint8(symbol)
+				s.bits = bits
 			}
 			c.symbols = append(c.symbols, uint16(symbol))
 			word++
 		}
-		c.end[bits], c.upTo[bits] = word, uint32(len(c.symbols))
+		c.end[bits] = word
+		c.upTo[bits] = uint32(len(c.symbols))
 	}
 	return c
 }
@@ -80,7 +83,8 @@ func (c *code) decode(dst, src []byte) (_ []byte, ok bool) {
 		for ; have <= 56 && len(src) > 0; have, src = have+8, src[1:] {
 			next |= uint64(src[0]) << (56 - have)
 		}
-		symbol, bits := uint16(c.short[next>>56].symbol), c.short[next>>56].bits
+		symbol := uint16(c.short[next>>56].symbol)
+		bits := c.short[next>>56].bits
 		if bits == 0 {
 			for bits = 9; uint32(next>>(64-bits)) >= c.end[bits]; {
 				bits++
@@ -90,6 +94,8 @@ func (c *code) decode(dst, src []byte) (_ []byte, ok bool) {
 		if bits > have || symbol > 255 {
 			return dst, have < 8 && next>>(64-have) == 1<<have-1
 		}
-		dst, next, have = append(dst, byte(symbol)), next<<bits, have-bits
+		dst = append(dst, byte(symbol))
+		next = next << bits
+		have = have - bits
 	}
 }

@@ -67,7 +67,8 @@ func findClaim(dst []byte, encoded, claim string) ([]byte, claimKind) {
 	if !s.object(claim, maxDepth) {
 		return dst, claimBad
 	}
-	if s.skipSpace(); s.c != end || s.broken {
+	s.skipSpace()
+	if s.c != end || s.broken {
 		return dst, claimBad
 	}
 	if s.found == claimOther {
@@ -101,7 +102,10 @@ func (s *scanner) next() {
 		}
 		v := sextet(s.src[0])
 		if v > 63 {
-			s.broken, s.src, s.nbits, s.c = true, "", 0, end
+			s.broken = true
+			s.src = ""
+			s.nbits = 0
+			s.c = end
 			return
 		}
 		s.src = s.src[1:]
@@ -149,7 +153,8 @@ func (s *scanner) object(claim string, depth int) bool {
 	if depth == 0 || !s.take('{') {
 		return false
 	}
-	if s.skipSpace(); s.take('}') {
+	s.skipSpace()
+	if s.take('}') {
 		return true
 	}
 	for {
@@ -169,7 +174,8 @@ func (s *scanner) object(claim string, depth int) bool {
 		case !s.skipValue(depth - 1):
 			return false
 		}
-		if s.skipSpace(); s.take('}') {
+		s.skipSpace()
+		if s.take('}') {
 			return true
 		}
 		if !s.take(',') {
@@ -184,7 +190,8 @@ func (s *scanner) memberName(match *NameMatch) bool {
 	if !s.str(nil, match) {
 		return false
 	}
-	if s.skipSpace(); !s.take(':') {
+	s.skipSpace()
+	if !s.take(':') {
 		return false
 	}
 	s.skipSpace()
@@ -235,14 +242,16 @@ func (s *scanner) array(depth int) bool {
 	if depth == 0 || !s.take('[') {
 		return false
 	}
-	if s.skipSpace(); s.take(']') {
+	s.skipSpace()
+	if s.take(']') {
 		return true
 	}
 	for {
 		if !s.skipValue(depth - 1) {
 			return false
 		}
-		if s.skipSpace(); s.take(']') {
+		s.skipSpace()
+		if s.take(']') {
 			return true
 		}
 		if !s.take(',') {

@@ -219,17 +219,17 @@ func FuzzJWT(f *testing.F) {
 		token := "e30." + base64.RawURLEncoding.EncodeToString([]byte(doc)) + ".c2ln"
 		got, ok := AppendClaim([]byte("p"), token, claim)
 		again, ok2 := AppendClaim(make([]byte, 1, 9), token, claim)
-		if ok != ok2 || ok && string(got[1:]) != string(again[1:]) {
+		if ok != ok2 || (ok && string(got[1:]) != string(again[1:])) {
 			t.Fatalf("AppendClaim depends on its buffer: got %q, %v and then %q, %v", got, ok, again, ok2)
 		}
-		if string(got[:1]) != "p" || !ok && len(got) != 1 {
+		if string(got[:1]) != "p" || (!ok && len(got) != 1) {
 			t.Fatalf(`AppendClaim to the buffer "p" = %q, %v; want the "p" kept, and nothing appended on failure`, got, ok)
 		}
 		if ok && len(token) < 4000 {
 			if !json.Valid([]byte(doc)) {
 				t.Fatalf("AppendClaim = %q for the invalid JSON %q, want no claim", got[1:], doc)
 			}
-			if want, state := modelClaim(doc, claim); state == "none" || state == "found" && string(got[1:]) != want {
+			if want, state := modelClaim(doc, claim); state == "none" || (state == "found" && string(got[1:]) != want) {
 				t.Fatalf("claim %q of %q = %q, want %q (%s) as in encoding/json", claim, doc, got[1:], want, state)
 			}
 		}

@@ -95,7 +95,7 @@ func TestEveryAlgorithmIsVerifiedByItsOwnTypeOfKeyOnly(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			sameKey := alg[:2] == other[:2] || strings.HasSuffix(alg[:2], "S") && strings.HasSuffix(other[:2], "S") && strings.Contains("RSPS", alg[:2]) && strings.Contains("RSPS", other[:2])
+			sameKey := alg[:2] == other[:2] || (strings.HasSuffix(alg[:2], "S") && strings.HasSuffix(other[:2], "S") && strings.Contains("RSPS", alg[:2]) && strings.Contains("RSPS", other[:2]))
 			want := sameKey && (alg[:2] != "ES" || alg == other)
 			if got := ks.Verify(token, now); got != want {
 				t.Errorf("Verify of a %s token with a key for %s = %v, want %v", alg, other, got, want)

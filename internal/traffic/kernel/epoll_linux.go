@@ -174,12 +174,14 @@ func (to *Target) raw(sa *unix.RawSockaddrAny) uintptr {
 		return uintptr(2 + min(len(to.Path), len(un.Path)-1) + 1)
 	case to.Addr.Addr().Is4():
 		v4 := (*unix.RawSockaddrInet4)(unsafe.Pointer(sa))
-		v4.Family, v4.Addr = unix.AF_INET, to.Addr.Addr().As4()
+		v4.Family = unix.AF_INET
+		v4.Addr = to.Addr.Addr().As4()
 		port(&v4.Port)
 		return unsafe.Sizeof(*v4)
 	}
 	v6 := (*unix.RawSockaddrInet6)(unsafe.Pointer(sa))
-	v6.Family, v6.Addr = unix.AF_INET6, to.Addr.Addr().As16()
+	v6.Family = unix.AF_INET6
+	v6.Addr = to.Addr.Addr().As16()
 	v6.Scope_id = to.Zone()
 	port(&v6.Port)
 	return unsafe.Sizeof(*v6)

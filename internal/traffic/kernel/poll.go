@@ -68,7 +68,8 @@ func (p *poll) Wait(events []Event, d time.Duration, _ bool) (n int, _ syscall.E
 	for looked := 0; looked < len(p.sockets) && n < len(events); looked++ {
 		p.last = (p.last + 1) % len(p.sockets)
 		if s := &p.sockets[p.last]; s.ready != 0 {
-			events[n], s.ready = Event{Events: s.ready | s.closed, Fd: s.token.Index, Pad: s.token.Gen}, 0
+			events[n] = Event{Events: s.ready | s.closed, Fd: s.token.Index, Pad: s.token.Gen}
+			s.ready = 0
 			n++
 		}
 	}
@@ -123,9 +124,11 @@ func (s *polled) note(asked, got int16) {
 	before := s.closed
 	switch {
 	case got&(unix.POLLERR|unix.POLLNVAL) != 0, got&unix.POLLHUP != 0 && asked&unix.POLLIN == 0:
-		s.closed, got = EvRdHup|EvHup, unix.POLLIN|unix.POLLOUT
+		s.closed = EvRdHup | EvHup
+		got = unix.POLLIN | unix.POLLOUT
 	case got&(unix.POLLHUP|pollRdHup) != 0:
-		s.closed, got = s.closed|EvRdHup, got|unix.POLLIN
+		s.closed = s.closed | EvRdHup
+		got = got | unix.POLLIN
 	}
 	if got&s.events&unix.POLLIN != 0 || s.closed != before {
 		s.ready |= EvIn
@@ -162,14 +165,17 @@ func (p *poll) add(s polled) syscall.Errno {
 	if len(p.sockets) == maxPolled {
 		return syscall.EMFILE
 	}
-	p.index[s.fd], p.sockets = len(p.sockets), append(p.sockets, s)
+	p.index[s.fd] = len(p.sockets)
+	p.sockets = append(p.sockets, s)
 	return 0
 }
 
 func (p *poll) Unwatch(fd int32) {
 	if i, ok := p.index[fd]; ok {
 		last := p.sockets[len(p.sockets)-1]
-		p.sockets[i], p.index[last.fd], p.sockets = last, i, p.sockets[:len(p.sockets)-1]
+		p.sockets[i] = last
+		p.index[last.fd] = i
+		p.sockets = p.sockets[:len(p.sockets)-1]
 		delete(p.index, fd)
 	}
 }
@@ -187,11 +193,14 @@ func (p *poll) Accept(fd int32) (int32, netip.AddrPort, syscall.Errno) {
 }
 
 func (to *Target) sockaddr() (int, unix.Sockaddr) {
-	family, address := unix.AF_UNIX, unix.Sockaddr(&unix.SockaddrUnix{Name: to.Path})
+	family := unix.AF_UNIX
+	address := unix.Sockaddr(&unix.SockaddrUnix{Name: to.Path})
 	if ip, port := to.Addr.Addr(), int(to.Addr.Port()); ip.Is4() {
-		family, address = unix.AF_INET, &unix.SockaddrInet4{Addr: ip.As4(), Port: port}
+		family = unix.AF_INET
+		address = &unix.SockaddrInet4{Addr: ip.As4(), Port: port}
 	} else if ip.IsValid() {
-		family, address = unix.AF_INET6, &unix.SockaddrInet6{Addr: ip.As16(), Port: port, ZoneId: to.Zone()}
+		family = unix.AF_INET6
+		address = &unix.SockaddrInet6{Addr: ip.As16(), Port: port, ZoneId: to.Zone()}
 	}
 	return family, address
 }
@@ -243,7 +252,7 @@ func (p *poll) Recv(fd int32, b []byte) (int, syscall.Errno) {
 // os/signal).
 func (p *poll) Send(fd int32, b []byte) (int, syscall.Errno) {
 	n, err := unix.Write(int(fd), b)
-	if err == nil && n < len(b) || err == unix.EAGAIN {
+	if (err == nil && n < len(b)) || err == unix.EAGAIN {
 		p.sockets[p.index[fd]].events |= unix.POLLOUT
 	}
 	return max(n, 0), errnoOf(err)

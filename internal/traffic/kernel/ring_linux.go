@@ -89,8 +89,10 @@ func (r *ring) mmap(p *ringParams) bool {
 		return false
 	}
 	at := func(offset uint32) *uint32 { return (*uint32)(unsafe.Pointer(&r.queueMem[offset])) }
-	r.sqHead, r.sqTail = at(p.sqOff.head), at(p.sqOff.tail)
-	r.cqHead, r.cqTail = at(p.cqOff.head), at(p.cqOff.tail)
+	r.sqHead = at(p.sqOff.head)
+	r.sqTail = at(p.sqOff.tail)
+	r.cqHead = at(p.cqOff.head)
+	r.cqTail = at(p.cqOff.tail)
 	r.sqes = unsafe.Slice((*sqe)(unsafe.Pointer(&r.sqeMem[0])), p.sqEntries)
 	r.cqes = unsafe.Slice((*cqe)(unsafe.Pointer(&r.queueMem[p.cqOff.cqes])), p.cqEntries)
 	for i := range p.sqEntries {
@@ -126,7 +128,8 @@ func (r *ring) do(op uint8, flags uint32, ops []Op) {
 	// When short of memory, the kernel consumes fewer entries. Withdraw the rest.
 	atomic.StoreUint32(r.sqTail, first+taken)
 	for done := uint32(0); done < taken; {
-		head, tail := *r.cqHead, atomic.LoadUint32(r.cqTail)
+		head := *r.cqHead
+		tail := atomic.LoadUint32(r.cqTail)
 		if head == tail {
 			r.enter(0, 1) // a signal has interrupted the wait
 			continue
@@ -134,9 +137,11 @@ func (r *ring) do(op uint8, flags uint32, ops []Op) {
 		for ; head != tail; head++ {
 			c := &r.cqes[head%uint32(len(r.cqes))]
 			if o := &ops[c.data]; c.res < 0 {
-				o.N, o.Errno = 0, syscall.Errno(-c.res)
+				o.N = 0
+				o.Errno = syscall.Errno(-c.res)
 			} else {
-				o.N, o.Errno = int(c.res), 0
+				o.N = int(c.res)
+				o.Errno = 0
 			}
 			done++
 		}

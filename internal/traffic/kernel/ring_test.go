@@ -62,7 +62,7 @@ func TestRingBatchesWritesAndReadsInOneSyscall(t *testing.T) {
 					if i == len(all)-1 {
 						want = syscall.EBADF
 					}
-					if p.Errno != want || want == 0 && p.N != len(message) {
+					if p.Errno != want || (want == 0 && p.N != len(message)) {
 						t.Fatalf("SendAll: write %d sent %d of %d bytes with errno %v, want errno %v", i, p.N, len(message), p.Errno, want)
 					}
 				}
@@ -79,7 +79,7 @@ func TestRingBatchesWritesAndReadsInOneSyscall(t *testing.T) {
 					}
 				}
 				for i, want := range []syscall.Errno{0, syscall.EAGAIN, 0, syscall.EBADF} {
-					if all[i].Errno != want || i == 2 && all[i].N != 0 {
+					if all[i].Errno != want || (i == 2 && all[i].N != 0) {
 						t.Fatalf("RecvAll: read %d got %d bytes with errno %v, want errno %v (and 0 bytes from the closed peer)", i, all[i].N, all[i].Errno, want)
 					}
 				}
@@ -120,7 +120,8 @@ func TestLastWriteArrivesAlthoughInputIsUnread(t *testing.T) {
 			server.Read(make([]byte, 1)) // the rest has arrived too
 			raw, _ := server.SyscallConn()
 			raw.Control(func(fd uintptr) { ops = append(ops, Op{FD: int32(fd), B: bytes.Clone([]byte("bye")), Last: true}) })
-			clients, servers = append(clients, client), append(servers, server)
+			clients = append(clients, client)
+			servers = append(servers, server)
 		}
 		s.SendAll(ops)
 		for i, client := range clients {

@@ -66,7 +66,8 @@ func (to *Target) setOptions(fd int) {
 	if to.Small {
 		startSmall(int32(fd))
 	}
-	if SetTCPOptions(fd); to.Shared {
+	SetTCPOptions(fd)
+	if to.Shared {
 		SetSharedOptions(fd)
 	}
 }

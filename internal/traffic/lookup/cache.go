@@ -60,7 +60,8 @@ func (c *cache) find(key id) *entry {
 }
 
 func (c *cache) put(e *entry) {
-	set, at := c.setOf(e.id), 0
+	set := c.setOf(e.id)
+	at := 0
 	for i := range set {
 		old := set[i].Load()
 		if old == nil || old.id == e.id {

@@ -88,7 +88,8 @@ func (c *Client) Wait() {
 
 // Cached returns a cached result, if there is a usable one. It does not retain value.
 func (c *Client) Cached(at *core.Lookup, value string) (_ Answer, ok bool) {
-	e, now := c.cache.find(c.cache.idOf(at.URL, value)), c.now()
+	e := c.cache.find(c.cache.idOf(at.URL, value))
+	now := c.now()
 	switch {
 	case e == nil:
 		return Answer{}, false
@@ -113,8 +114,9 @@ func (c *Client) join(at *core.Lookup, value string, done func(Answer)) (_ Answe
 	key := c.cache.idOf(at.URL, value)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	last, others := c.cache.find(key), c.calls[key]
-	busy := c.callsTo == nil || c.waiting >= maxWaiting || others == nil && c.callsTo[at.URL] >= maxCalls
+	last := c.cache.find(key)
+	others := c.calls[key]
+	busy := c.callsTo == nil || c.waiting >= maxWaiting || (others == nil && c.callsTo[at.URL] >= maxCalls)
 	switch {
 	case last != nil && (busy || c.now() < last.due):
 		return last.answer(), false
@@ -132,7 +134,8 @@ func (c *Client) join(at *core.Lookup, value string, done func(Answer)) (_ Answe
 
 func (c *Client) call(at *core.Lookup, value string, key id) {
 	group, err := c.get(at, value)
-	a, now := Answer{group, err}, c.now()
+	a := Answer{group, err}
+	now := c.now()
 	due := now + at.Cache
 
 	c.mu.Lock()
@@ -180,7 +183,8 @@ func (c *Client) noteResult(address string, err error, now time.Duration) {
 		}
 		c.failures[address] = f
 	}
-	f.Last, f.Err = now, err
+	f.Last = now
+	f.Err = err
 }
 
 // Failures returns the services that are failing, sorted by host.

@@ -167,7 +167,7 @@ func TestUnlistedValuesUseOneEntryOfFullCacheSet(t *testing.T) {
 		c.put(e)
 	}
 	for i := range uint64(100) {
-		if kept := c.find(id{i}) != nil; kept != (i > 0 && i < setSize || i == 99) {
+		if kept := c.find(id{i}) != nil; kept != ((i > 0 && i < setSize) || i == 99) {
 			t.Errorf("entry %d is in the cache: got %v, want %v", i, kept, !kept)
 		}
 	}

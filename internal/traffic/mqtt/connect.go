@@ -70,8 +70,9 @@ func ReadConnect(first string) (c Connect, v Verdict) {
 
 	n := int(r.number(2))
 	r.require(n == len("MQTT") || n == len("MQIsdp"))
-	name, version := r.take(n), uint8(r.number(1))&^bridgeBit
-	r.require(name == "MQIsdp" && version == V31 || name == "MQTT" && (version == V311 || version == V5))
+	name := r.take(n)
+	version := uint8(r.number(1)) &^ bridgeBit
+	r.require((name == "MQIsdp" && version == V31) || (name == "MQTT" && (version == V311 || version == V5)))
 	if !r.ok() {
 		return c, r.verdict
 	}

@@ -68,7 +68,7 @@ func FuzzEverySplitAgrees(f *testing.F) {
 		all, verdict := ReadConnect(in)
 		for n := range min(len(in), 500) {
 			c, v := ReadConnect(in[:n])
-			if v != More && (c != all || v != verdict) || !stays(c.Version, all.Version) || !stays(c.MaxPacket, all.MaxPacket) ||
+			if (v != More && (c != all || v != verdict)) || !stays(c.Version, all.Version) || !stays(c.MaxPacket, all.MaxPacket) ||
 				!stays(c.ClientID, all.ClientID) || !stays(c.WillTopic, all.WillTopic) || !stays(c.Username, all.Username) ||
 				!stays(c.UserProperty("org"), all.UserProperty("org")) {
 				t.Fatalf("ReadConnect of the first %d bytes = %+v, %d; want it consistent with %+v, %d for the whole input", n, c, v, all, verdict)

@@ -24,7 +24,9 @@ func (r *reader) take(n int) (b string) {
 	case n > len(r.rest):
 		r.verdict = More
 	default:
-		b, r.rest, r.left = r.rest[:n], r.rest[n:], r.left-n
+		b = r.rest[:n]
+		r.rest = r.rest[n:]
+		r.left = r.left - n
 	}
 	return b
 }

@@ -12,7 +12,8 @@ func (s *search) chooseAdopter(from core.NodeRef) (_ choice, ok bool) {
 	}
 	var fewest leastLoaded
 	for i := range s.pool.Nodes {
-		n, ref := &s.pool.Nodes[i], core.NodeRef(i)
+		n := &s.pool.Nodes[i]
+		ref := core.NodeRef(i)
 		if n.Newcomer && s.available(ref) && s.hasRoomToAdopt(ref) {
 			adopted := float64(n.Live.Adopted.Load()) / float64(s.pool.Table.Roster[i].Weight)
 			fewest.offer(choice{node: ref, why: core.WhyLeastBusy, adopted: true}, adopted)

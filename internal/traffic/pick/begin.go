@@ -136,11 +136,16 @@ func startAttempt(p *core.PoolView, a *core.Attempt, h *retry.History, c choice)
 		p.Live.Spills.Add(1)
 	}
 	n := &p.Nodes[c.node]
-	a.Pool, a.Epoch = p.Live, p.Table.Epoch
-	a.Node, a.Why = c.node, c.why
-	a.Live, a.ID = n.Live, n.ID
-	a.Addr, a.Via = n.Addr, n.Via
-	a.Try, a.Fresh = h.Attempts(), h.MustRedial()
+	a.Pool = p.Live
+	a.Epoch = p.Table.Epoch
+	a.Node = c.node
+	a.Why = c.why
+	a.Live = n.Live
+	a.ID = n.ID
+	a.Addr = n.Addr
+	a.Via = n.Via
+	a.Try = h.Attempts()
+	a.Fresh = h.MustRedial()
 	h.Add(c.node, n.Via)
 }
 

@@ -51,7 +51,7 @@ func isConfined(p *core.PoolView, k core.KeyHash, key keyload.Load) bool {
 	if key.InFlight == 0 || p.Settings.Remember > 0 {
 		return false
 	}
-	return key.Standing >= keyload.Overdue || key.Standing == keyload.Unproven && !p.Live.Durations.Has(keyload.Tag(k))
+	return key.Standing >= keyload.Overdue || (key.Standing == keyload.Unproven && !p.Live.Durations.Has(keyload.Tag(k)))
 }
 
 // chooseWithinHomes applies rule 2, also for pinned keys. Successors stand in for homes that are out of service,
@@ -63,7 +63,7 @@ func (s *search) chooseWithinHomes() (_ choice, ok bool) {
 	someFull := false
 	for i, homes := 0, 0; homes < w.Homes && i < max(w.Homes, core.RowLen); i++ {
 		ref, home := w.Next()
-		if ref == core.NoNode || pinned && !home {
+		if ref == core.NoNode || (pinned && !home) {
 			break
 		}
 		if !s.node(ref).InService(s.now) {
@@ -132,7 +132,7 @@ func (p *pass) run(s *search) (_ choice, ok bool) {
 			return choice{}, false
 		}
 		if !s.available(ref) {
-			p.homeAtLimit = p.homeAtLimit || home && s.passed.full
+			p.homeAtLimit = p.homeAtLimit || (home && s.passed.full)
 			continue
 		}
 		switch wants := p.ignoresShares || s.wants(ref); {

@@ -15,7 +15,8 @@ import (
 
 // choose returns the node for the attempt, or a refusal. It claims nothing, and may be repeated.
 func (s *search) choose(conv *conversation) choice {
-	p, history := s.pool, &s.request.History
+	p := s.pool
+	history := &s.request.History
 	s.passed = passedNodes{inBackoff: core.NoNode}
 
 	if s.ending == nil && history.MustRest(p, s.request.Kind) {

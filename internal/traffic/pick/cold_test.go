@@ -20,10 +20,12 @@ func nodesThatPull(t *testing.T, seed uint64, calls func(at time.Duration, rnd *
 		core.Attempt
 		began time.Duration
 	}
-	p, rnd := pool(t, shared, equal(8)...), rand.New(rand.NewPCG(seed, 1))
+	p := pool(t, shared, equal(8)...)
+	rnd := rand.New(rand.NewPCG(seed, 1))
 	var tracker loads.Tracker
 	tracker.Follow([]core.PoolView{*p})
-	ending, pulled := map[time.Duration][]call{}, map[core.NodeRef]time.Duration{}
+	ending := map[time.Duration][]call{}
+	pulled := map[core.NodeRef]time.Duration{}
 	start := func(name string, at time.Duration) call {
 		a, _ := pick.Begin(p, key(name), &pick.Request{}, rnd.Uint64(), mono.Time(now+int64(at)))
 		return call{a, at}
@@ -64,7 +66,7 @@ func TestCallsThatWaitForAColdNodeDoNotSpreadTheirKey(t *testing.T) {
 	}
 	steady := func(perSecond int, from time.Duration) func(time.Duration, *rand.Rand) int {
 		return func(at time.Duration, rnd *rand.Rand) int {
-			if at == 0 || at >= from && rnd.IntN(100) < perSecond {
+			if at == 0 || (at >= from && rnd.IntN(100) < perSecond) {
 				return 1
 			}
 			return 0

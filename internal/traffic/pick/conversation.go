@@ -95,7 +95,7 @@ func (conv *conversation) recall(s *search) {
 	known := m.Get(s.hash, s.now)
 	conv.node = known.Node
 	conv.lastSize = known.Size
-	conv.mayPlace = known.Free || known.Found && !m.ByTable()
+	conv.mayPlace = known.Free || (known.Found && !m.ByTable())
 
 	history := max(known.Size, int64(s.key.Size))
 	beginsTurn := s.keyLoad.InFlight == 0 && s.request.Kind != core.Query && s.request.QueuedAt == 0

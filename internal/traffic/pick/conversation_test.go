@@ -15,7 +15,8 @@ import (
 
 // remembering returns a pool of four nodes that remembers keys, a key, and that key's order.
 func remembering(t testing.TB) (*core.PoolView, *core.Key, []core.NodeRef) {
-	p, k := pool(t, shared, equal(4)...), key("conversation")
+	p := pool(t, shared, equal(4)...)
+	k := key("conversation")
 	p.Settings.Remember = time.Minute
 	p.Seal()
 	choices.Configure(p.Live, time.Minute, false, 0)

@@ -27,14 +27,16 @@ func BenchmarkRequestOnAllCores(b *testing.B) {
 			b.ResetTimer()
 			b.RunParallel(func(pb *testing.PB) {
 				ok := core.Outcome{Stage: core.StageDone, Status: 200, Sent: true, ResponseStarted: true, Nanos: 1000}
-				open, k := make([]core.Attempt, c.inFlight), new(core.Key)
+				open := make([]core.Attempt, c.inFlight)
+				k := new(core.Key)
 				for i := 0; pb.Next(); i = (i + 1) % len(open) {
 					var tried pick.Request
 					if open[i].Live != nil {
 						pick.Finish(p, &open[i], &ok, core.Replay{}, &tried, now)
 					}
 					rnd := rand.Uint64()
-					k.Bytes, k.Hash = keys[rnd%uint64(len(keys))], 0
+					k.Bytes = keys[rnd%uint64(len(keys))]
+					k.Hash = 0
 					open[i], _ = pick.Begin(p, k, &tried, rnd, now)
 				}
 			})
@@ -46,7 +48,8 @@ func BenchmarkRequestOnAllCores(b *testing.B) {
 func runControl(p *core.PoolView) (stop func()) {
 	var tracker loads.Tracker
 	tracker.Follow([]core.PoolView{*p})
-	done, tick := make(chan struct{}), time.NewTicker(loads.TickEvery/10)
+	done := make(chan struct{})
+	tick := time.NewTicker(loads.TickEvery / 10)
 	var wg sync.WaitGroup
 	wg.Go(func() {
 		for {

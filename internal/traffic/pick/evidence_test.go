@@ -82,7 +82,8 @@ func TestErrorsNameTheirClientAndNoGeneratedKey(t *testing.T) {
 }
 
 func TestAvoidedKeyGoesToItsNextHome(t *testing.T) {
-	p, k := pool(t, shared, equal(3)...), key("k")
+	p := pool(t, shared, equal(3)...)
+	k := key("k")
 	o := order(p, k)
 	p.Nodes[o[0]].Avoids[0] = keyload.Tag(k.Hash) + 1
 	a := begin(t, p, k, new(pick.Request), o[0], core.WhyHome)

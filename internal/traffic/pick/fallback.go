@@ -17,7 +17,7 @@ func fallbackOf(s *core.Snapshot, p *core.PoolView) *core.PoolView {
 		// An owner keeps its keys until all balancers agree that it has failed. So does a node that
 		// is reachable through a peer.
 		needsAgreement := p.HasOwners() || n.Via != nil
-		if n.TakesKeys || needsAgreement && n.MayOwn {
+		if n.TakesKeys || (needsAgreement && n.MayOwn) {
 			return p
 		}
 	}

@@ -82,7 +82,8 @@ func TestNextStepForEachOutcome(t *testing.T) {
 		{"busy, early data", early, busy, done, false},
 		{"503 that is not busy", get, core.Outcome{Stage: core.StageHead, Status: 503, Sent: true}, done, false},
 	} {
-		p, k := pool(t, shared, 1, 1, 1), key("k")
+		p := pool(t, shared, 1, 1, 1)
+		k := key("k")
 		p.Settings.RetryOn503 = core.RetryAll
 		var tried pick.Request
 		a, _ := pick.Begin(p, k, &tried, 1, now)
@@ -154,7 +155,8 @@ func TestHistoryDecidesRetries(t *testing.T) {
 		{attempts: "drop:0 down:1 rest drop:0", tries: 4, waits: true},
 		{attempts: "timeout:0 down:1 rest timeout:0", tries: 2, waits: true},
 	} {
-		p, k := pool(t, shared, equal(5)...), key("k")
+		p := pool(t, shared, equal(5)...)
+		k := key("k")
 		o := order(p, k)
 		k.Stays = c.session
 		p.RecentlyUp = c.waits
@@ -162,7 +164,8 @@ func TestHistoryDecidesRetries(t *testing.T) {
 		p.Settings.MaxTries = c.tries
 		p.Settings.RetryOnTimeout = true
 		var tried pick.Request
-		broke, made := false, 0
+		broke := false
+		made := 0
 		attempts := strings.Fields(c.attempts)
 		for i, attempt := range attempts {
 			if attempt == "rest" {
@@ -268,7 +271,8 @@ func TestRetriesStayWithinBudget(t *testing.T) {
 }
 
 func TestStaleConnectionIsTriedAgainAtTheSameNodeOnce(t *testing.T) {
-	p, k := pool(t, shared, equal(5)...), key("k")
+	p := pool(t, shared, equal(5)...)
+	k := key("k")
 	stale := core.Outcome{Stage: core.StageHead, Fault: core.FaultReset, Reused: true, Sent: true}
 	o := order(p, k)
 	var tried pick.Request
@@ -302,7 +306,8 @@ func TestStaleConnectionIsTriedAgainAtTheSameNodeOnce(t *testing.T) {
 }
 
 func TestFailedConnectionPutsNodeInBackoff(t *testing.T) {
-	p, k := pool(t, shared, equal(5)...), key("k")
+	p := pool(t, shared, equal(5)...)
+	k := key("k")
 	o := order(p, k)
 	var tried pick.Request
 	a := begin(t, p, k, &tried, o[0], core.WhyHome)
@@ -380,7 +385,10 @@ func TestUnacknowledgedRequestIsRetriedOnlyIfAnotherNodeExists(t *testing.T) {
 		{"one try", get, shared, 2, func(p *core.PoolView, _, _ core.NodeRef) { p.Settings.MaxTries = 1 }, false},
 		{"one node", get, shared, 1, nil, false},
 		{"one node, and another path to it", get, shared, 1, func(p *core.PoolView, at, _ core.NodeRef) { p.Nodes[at].Via = path }, true},
-		{"another path to a node that the request fills", get, shared, 1, func(p *core.PoolView, at, _ core.NodeRef) { p.Settings.MaxInFlight, p.Nodes[at].Via = 1, path }, true},
+		{"another path to a node that the request fills", get, shared, 1, func(p *core.PoolView, at, _ core.NodeRef) {
+			p.Settings.MaxInFlight = 1
+			p.Nodes[at].Via = path
+		}, true},
 		{"the other node is out", get, shared, 2, func(p *core.PoolView, _, other core.NodeRef) { out(p, other) }, false},
 		{"the other node is in backoff", get, shared, 2, func(p *core.PoolView, _, other core.NodeRef) { p.Nodes[other].Live.BackoffUntil.Store(now + 1) }, false},
 		{"the other node is full", get, shared, 2, func(p *core.PoolView, _, other core.NodeRef) { p.Settings.MaxInFlight = 1; load(p, other, 1) }, false},
@@ -403,7 +411,7 @@ func TestUnacknowledgedRequestIsRetriedOnlyIfAnotherNodeExists(t *testing.T) {
 		}
 		if got {
 			step := pick.Finish(p, &a, &unacked, replays[c.request], &tried, now)
-			if b, refusal := pick.Begin(p, k, &tried, 1, now); step != core.StepRetry || refusal != core.NotRefused || b.Node == a.Node && b.Via == a.Via {
+			if b, refusal := pick.Begin(p, k, &tried, 1, now); step != core.StepRetry || refusal != core.NotRefused || (b.Node == a.Node && b.Via == a.Via) {
 				t.Errorf("%s: Finish = %v, then Begin = node %d, refusal %v; want a retry that avoids node %d or takes another path", c.name, step, b.Node, refusal, a.Node)
 			}
 		}
@@ -412,7 +420,8 @@ func TestUnacknowledgedRequestIsRetriedOnlyIfAnotherNodeExists(t *testing.T) {
 
 // If a request finds that the last directly reachable node is unreachable too, it goes to a node that a peer can reach.
 func TestRelayedNodeIsTriedBeforeFailing(t *testing.T) {
-	p, k := pool(t, shared, equal(3)...), key("k")
+	p := pool(t, shared, equal(3)...)
+	k := key("k")
 	o := order(p, k)
 	out(p, o[0], o[1])
 	p.Nodes[o[1]].Via = &core.RelayPath{Member: "lb2"}
@@ -429,7 +438,8 @@ func TestRelayedNodeIsTriedBeforeFailing(t *testing.T) {
 
 // A balancer that is cut off from all nodes may try several before it detects that. Those attempts must not count toward MaxTries.
 func TestUnreachableHostsDoNotUseUpTries(t *testing.T) {
-	p, k := pool(t, shared, equal(10)...), key("k")
+	p := pool(t, shared, equal(10)...)
+	k := key("k")
 	p.Settings.MaxTries = 3
 	unacked := core.Outcome{Stage: core.StageHead, Fault: core.FaultConnect, Sent: true}
 	var tried pick.Request
@@ -484,7 +494,8 @@ func TestOnlyCompleteResponseCountsAsNodeActivity(t *testing.T) {
 		"timeout before the head": {core.Outcome{Stage: core.StageHead, Fault: core.FaultTimeout}, false},
 		"connect failed":          {core.Outcome{Stage: core.StageConnect, Fault: core.FaultConnect}, false},
 	} {
-		p, tried := pool(t, shared, 1), pick.Request{}
+		p := pool(t, shared, 1)
+		tried := pick.Request{}
 		a, _ := pick.Begin(p, nil, &tried, 1, now)
 		pick.Finish(p, &a, &c.o, replays[get], &tried, now)
 		if active := a.Live.LastData.Load() != 0; active != c.active {
@@ -534,7 +545,8 @@ func requests(p *core.PoolView, k *core.Key) map[string]func() {
 			panic("Begin refused, or Finish did not return StepDone")
 		}
 	}
-	pinned, hot := &core.Key{Bytes: []byte{7, 0}}, key("hot")
+	pinned := &core.Key{Bytes: []byte{7, 0}}
+	hot := key("hot")
 	for range 64 {
 		pick.Begin(p, hot, &pick.Request{}, 1, now)
 	}
@@ -571,7 +583,9 @@ func BenchmarkRequestOfManyKeys(b *testing.B) {
 	i := 0
 	for b.Loop() {
 		i++
-		bytes[0], bytes[1], bytes[2] = byte(i), byte(i>>8), byte(i>>16)
+		bytes[0] = byte(i)
+		bytes[1] = byte(i >> 8)
+		bytes[2] = byte(i >> 16)
 		k := core.Key{Bytes: bytes}
 		var tried pick.Request
 		a, _ := pick.Begin(p, &k, &tried, 1, now)
@@ -603,7 +617,8 @@ func TestAttemptStartedBeforeRecoveryDoesNotCountAgainstNode(t *testing.T) {
 
 // Package health needs the keys of failed requests, because an error may be caused by the key rather than by the node.
 func TestNodeThatWasTriedDirectlyIsRetriedThroughAPeer(t *testing.T) {
-	p, k := pool(t, shared, equal(2)...), key("k")
+	p := pool(t, shared, equal(2)...)
+	k := key("k")
 	o := order(p, k)
 	var tried pick.Request
 	begin(t, p, k, &tried, o[0], core.WhyHome)
@@ -622,7 +637,8 @@ func TestNodeThatWasTriedDirectlyIsRetriedThroughAPeer(t *testing.T) {
 }
 
 func TestRequestTakesARelayAfterTwoUnreachableNodes(t *testing.T) {
-	p, k := pool(t, shared, equal(5)...), key("k")
+	p := pool(t, shared, equal(5)...)
+	k := key("k")
 	o := order(p, k)
 	var tried pick.Request
 	unacked := func(a core.Attempt) {

@@ -66,8 +66,10 @@ func hotHomes(p *core.PoolView, total poolLoad, key keyload.Load, confined bool)
 // one from each quarter of the list, and chooses the least loaded. ok is false if that is at its limit. Ties go
 // to the earliest, so that a key uses few of its homes while they are idle.
 func (s *search) chooseHot(homes int) (_ choice, ok bool) {
-	p, o := s.pool, orderOf(s.pool.Table, s.hash)
-	span, others := o.span(p, homes), othersWeight(s.total)
+	p := s.pool
+	o := orderOf(s.pool.Table, s.hash)
+	span := o.span(p, homes)
+	others := othersWeight(s.total)
 	if concurrency := float64(p.Settings.Concurrency) / core.WeightOne; concurrency > 0 {
 		for _, ref := range o.row[:min(span, core.RowLen)] {
 			if s.available(ref) && s.wants(ref) && load(p, ref, 1, s.now) < concurrency {
@@ -83,7 +85,8 @@ func (s *search) chooseHot(homes int) (_ choice, ok bool) {
 		if ref == core.NoNode {
 			continue
 		}
-		c, l := choice{node: ref, why: core.WhyHot}, cautiousLoad(p, ref, others, s.now)
+		c := choice{node: ref, why: core.WhyHot}
+		l := cautiousLoad(p, ref, others, s.now)
 		if l == 0 {
 			return c, true
 		}
@@ -99,7 +102,8 @@ func (s *search) drawHome(o *order, from, to int, rnd uint16) core.NodeRef {
 		if ref := o.at(i); s.available(ref) && !s.pool.Nodes[ref].Avoids.Has(s.hash) {
 			return ref
 		}
-		if i++; i == to {
+		i++
+		if i == to {
 			i = from
 		}
 	}

@@ -15,7 +15,8 @@ import (
 // open begins n attempts for a key, whose good responses begin at once, and returns them.
 func open(t testing.TB, p *core.PoolView, k *core.Key, n int) []core.Attempt {
 	t.Helper()
-	rnd, attempts := rand.New(rand.NewPCG(1, 1)), make([]core.Attempt, n)
+	rnd := rand.New(rand.NewPCG(1, 1))
+	attempts := make([]core.Attempt, n)
 	for i := range attempts {
 		var refusal core.Refusal
 		attempts[i], refusal = pick.Begin(p, k, &pick.Request{}, rnd.Uint64(), now)
@@ -56,7 +57,8 @@ func TestOneKeyUsesBothNodesOfASmallPool(t *testing.T) {
 }
 
 func TestHotKeyGetsAHomeForEachFourRequests(t *testing.T) {
-	p, k := pool(t, shared, equal(40)...), key("hot")
+	p := pool(t, shared, equal(40)...)
+	k := key("hot")
 	o := order(p, k)
 	for i := range 28 {
 		homes := 1 + i/4
@@ -70,7 +72,8 @@ func TestHotKeyGetsAHomeForEachFourRequests(t *testing.T) {
 }
 
 func TestKeyIsNotHotBelowAnEighthOfMeanNodeLoad(t *testing.T) {
-	p, k := pool(t, shared, equal(10)...), key("k")
+	p := pool(t, shared, equal(10)...)
+	k := key("k")
 	for ref := range core.NodeRef(10) {
 		load(p, ref, 160)
 	}
@@ -84,7 +87,8 @@ func TestKeyIsNotHotBelowAnEighthOfMeanNodeLoad(t *testing.T) {
 func TestHomesOfAHotKeyAreDistinctAndGrowAtTheEnd(t *testing.T) {
 	for _, nodes := range sized([]int{2, 9, 16}, []int{2, 7, 8, 9, 16, 30, 101}) {
 		for _, dead := range []int{0, 1, nodes / 2} {
-			p, k := pool(t, shared, equal(nodes)...), key(fmt.Sprint(nodes, dead))
+			p := pool(t, shared, equal(nodes)...)
+			k := key(fmt.Sprint(nodes, dead))
 			for _, ref := range rand.New(rand.NewPCG(uint64(nodes), 2)).Perm(nodes)[:dead] {
 				kill(p, core.NodeRef(ref))
 			}
@@ -119,7 +123,8 @@ func TestHotKeyLoadsALargePoolEvenly(t *testing.T) {
 
 func TestPinsOwnersAndNoSpreadKeepAKeyOnOneNode(t *testing.T) {
 	k := key("k")
-	pinned, off := pool(t, shared, 1, 1), pool(t, shared, 1, 1)
+	pinned := pool(t, shared, 1, 1)
+	off := pool(t, shared, 1, 1)
 	with(pinned, k, core.Pin, 1)
 	off.Settings.NoSpread = true
 	for name, p := range map[string]*core.PoolView{"pin": pinned, "owner": pool(t, owned, 1, 1), "off": off} {
@@ -132,8 +137,10 @@ func TestPinsOwnersAndNoSpreadKeepAKeyOnOneNode(t *testing.T) {
 }
 
 func TestRecentLoadKeepsHomesBetweenBursts(t *testing.T) {
-	p, k := pool(t, shared, equal(10)...), key("k")
-	o, pass := order(p, k), control(p)
+	p := pool(t, shared, equal(10)...)
+	k := key("k")
+	o := order(p, k)
+	pass := control(p)
 	attempts := open(t, p, k, 3)
 	for range 60 {
 		pick.HeadArrived(&attempts[0], 200, 0)
@@ -151,7 +158,8 @@ func TestRecentLoadKeepsHomesBetweenBursts(t *testing.T) {
 }
 
 func TestBusyConversationStaysOnItsFirstHome(t *testing.T) {
-	p, k := pool(t, shared, equal(10)...), key("conversation")
+	p := pool(t, shared, equal(10)...)
+	k := key("conversation")
 	home, pass := order(p, k)[0], control(p)
 	for ref := range core.NodeRef(10) {
 		load(p, ref, 8)
@@ -168,7 +176,8 @@ func TestBusyConversationStaysOnItsFirstHome(t *testing.T) {
 }
 
 func TestConcurrentKeyLeavesAnOverloadedNode(t *testing.T) {
-	p, k := pool(t, shared, equal(10)...), key("k")
+	p := pool(t, shared, equal(10)...)
+	k := key("k")
 	o := order(p, k)
 	for _, ref := range o[1:] {
 		load(p, ref, 8)
@@ -190,7 +199,8 @@ func setElsewhere(p *core.PoolView, ref core.NodeRef, requests int64) {
 }
 
 func TestRequestsOfOtherBalancersCountTowardsTheLimit(t *testing.T) {
-	p, k := pool(t, shared, equal(10)...), key("k")
+	p := pool(t, shared, equal(10)...)
+	k := key("k")
 	o := order(p, k)
 	p.Settings.MaxInFlight = 1 // hard limits count only this balancer's requests
 	setElsewhere(p, o[0], 30)
@@ -208,7 +218,8 @@ func TestBalancerCorrectsOnlyItsShareOfAnImbalance(t *testing.T) {
 }
 
 func TestRefusalIsNotCountedForItsKey(t *testing.T) {
-	p, k := pool(t, shared, 1, 1), key("k")
+	p := pool(t, shared, 1, 1)
+	k := key("k")
 	p.Settings.MaxInFlight = 1
 	attempts := open(t, p, k, 2)
 	refused(t, p, k, &pick.Request{}, core.RefusedFull)
@@ -220,7 +231,8 @@ func TestRefusalIsNotCountedForItsKey(t *testing.T) {
 }
 
 func TestKeyFillsEachHomeToTheStatedConcurrency(t *testing.T) {
-	p, k := pool(t, shared, equal(10)...), key("k")
+	p := pool(t, shared, equal(10)...)
+	k := key("k")
 	p.Settings.Concurrency = 30
 	o := order(p, k)
 	first := open(t, p, k, 1)
@@ -239,7 +251,8 @@ func TestKeyFillsEachHomeToTheStatedConcurrency(t *testing.T) {
 }
 
 func TestStatedConcurrencyCountsWeightsAndOtherBalancers(t *testing.T) {
-	p, k := pool(t, shared, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2), key("k")
+	p := pool(t, shared, 2, 2, 2, 2, 2, 2, 2, 2, 2, 2)
+	k := key("k")
 	p.Settings.Concurrency = 30
 	o := order(p, k)
 	setElsewhere(p, o[0], 59)

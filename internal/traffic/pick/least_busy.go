@@ -61,7 +61,7 @@ func (s *search) leastBusyInRow(few int, except core.NodeRef) core.NodeRef {
 		}
 		few--
 		allBusy := least*core.WeightOne >= core.DefaultWalkFloor
-		if least == 0 || few <= 0 && allBusy {
+		if least == 0 || (few <= 0 && allBusy) {
 			break
 		}
 	}

@@ -44,7 +44,8 @@ func limitsOf(p *core.PoolView, total poolLoad) limits {
 		return limits{}
 	}
 	a := float64(total.own*1000+total.elsewhere) / float64(p.EffectiveWeight)
-	floor, root := float64(max(p.Table.Policy.WalkFloor, uint32(p.Settings.Concurrency))), math.Sqrt(a)
+	floor := float64(max(p.Table.Policy.WalkFloor, uint32(p.Settings.Concurrency)))
+	root := math.Sqrt(a)
 	return limits{max(floor, 1.5*a, a+5*root), max(floor, 1.25*a, a+root)}
 }
 
@@ -171,5 +172,5 @@ func HasRoom(p *core.PoolView) bool {
 // HasSlot reports whether a node stays below its hard limit if promised more requests go to it.
 func HasSlot(p *core.PoolView, ref core.NodeRef, promised int64) bool {
 	weight := p.Table.Roster[ref].Weight
-	return p.Settings.MaxInFlight == 0 || weight > 0 && !atHardLimit(p, p.Nodes[ref].Live.InFlight.Load()+promised, weight)
+	return p.Settings.MaxInFlight == 0 || (weight > 0 && !atHardLimit(p, p.Nodes[ref].Live.InFlight.Load()+promised, weight))
 }

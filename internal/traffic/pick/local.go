@@ -10,8 +10,10 @@ import (
 // The path stays on the first of the preferred instances in its order, so it wakes no other. As in any cache, it
 // leaves that instance if it is hot, or if the instance is above its load limit. The result is then NoNode.
 func (s *search) homeInstance(hot bool) core.NodeRef {
-	p, o := s.pool, orderOf(s.pool.Table, s.hash)
-	home, preferred := core.NoNode, int64(0)
+	p := s.pool
+	o := orderOf(s.pool.Table, s.hash)
+	home := core.NoNode
+	preferred := int64(0)
 	for i := range o.span(p, p.ActiveNodes) {
 		ref := o.at(i)
 		if local := p.Nodes[ref].Live.Local.Load(); local == nil || !local.Preferred.Load() {

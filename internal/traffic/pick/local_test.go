@@ -28,7 +28,8 @@ func beginPath(p *core.PoolView, path string) core.Attempt {
 
 func TestPathStaysOnOneRunningInstance(t *testing.T) {
 	for _, n := range []int{4, 20} {
-		p, used := instances(t, n), map[core.NodeRef]int{}
+		p := instances(t, n)
+		used := map[core.NodeRef]int{}
 		for i := range 50 { // all requests stay in flight, as long polls do
 			path := fmt.Sprint("/", i)
 			first, second := beginPath(p, path), beginPath(p, path)

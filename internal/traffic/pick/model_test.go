@@ -45,7 +45,8 @@ func model(p *core.PoolView, k *core.Key, earlier []core.NodeRef, via *core.Rela
 		owners := keep(open, func(r core.NodeRef) bool { return !p.Liveness.IsDead(r) })
 		why := core.WhySuccessor
 		if len(owners) == 0 {
-			owners, why = open, core.WhyPanic
+			owners = open
+			why = core.WhyPanic
 		} else if slices.Contains(homes, owners[0]) {
 			why = core.WhyNextHome
 			if owners[0] == homes[0] {
@@ -81,7 +82,7 @@ func model(p *core.PoolView, k *core.Key, earlier []core.NodeRef, via *core.Rela
 		last := len(earlier) > 0 && earlier[len(earlier)-1] == r
 		return via != p.Nodes[r].Via && (last || via == nil)
 	}
-	fresh := keep(taking, func(r core.NodeRef) bool { return !tried(r) || !panics && hasNewPath(r) })
+	fresh := keep(taking, func(r core.NodeRef) bool { return !tried(r) || (!panics && hasNewPath(r)) })
 	inBackoff := keep(fresh, func(r core.NodeRef) bool {
 		return !panics && p.Nodes[r].Via == nil && p.Nodes[r].Live.BackoffUntil.Load() > now
 	})
@@ -148,7 +149,7 @@ func model(p *core.PoolView, k *core.Key, earlier []core.NodeRef, via *core.Rela
 	} else {
 		ref = room[first]
 		crowded := slices.ContainsFunc(homes, func(r core.NodeRef) bool {
-			return slices.Contains(fresh, r) && (!slices.Contains(room, r) || admitted(r) && !below(r))
+			return slices.Contains(fresh, r) && (!slices.Contains(room, r) || (admitted(r) && !below(r)))
 		})
 		switch {
 		case !slices.Contains(homes, ref) && crowded:
@@ -170,7 +171,8 @@ func model(p *core.PoolView, k *core.Key, earlier []core.NodeRef, via *core.Rela
 func TestBeginAgreesWithModel(t *testing.T) {
 	seen := map[string]int{}
 	for seed := range sized[uint64](25, 100) {
-		rnd, ways := rand.New(rand.NewPCG(seed, 4)), rand.New(rand.NewPCG(seed, 5))
+		rnd := rand.New(rand.NewPCG(seed, 4))
+		ways := rand.New(rand.NewPCG(seed, 5))
 		policy := core.Policy{Homes: uint8(1 + rnd.IntN(4)), WalkFloor: uint32(rnd.IntN(6))}
 		if rnd.IntN(4) == 0 {
 			policy.Owner = core.Available
@@ -188,7 +190,8 @@ func TestBeginAgreesWithModel(t *testing.T) {
 		table.Roster = slices.Clone(table.Roster)
 		p.Table = &table
 		p.Settings.MaxInFlight = rnd.IntN(3) * 4
-		busy, ill := 1+rnd.IntN(12), rnd.IntN(3)
+		busy := 1 + rnd.IntN(12)
+		ill := rnd.IntN(3)
 		for i := range p.Nodes {
 			ref := core.NodeRef(i)
 			load(p, ref, int64(rnd.IntN(busy)))
@@ -228,7 +231,7 @@ func TestBeginAgreesWithModel(t *testing.T) {
 			}
 			node, why, refusal := model(p, k, earlier, via)
 			a, got := pick.Begin(p, k, &tried, rnd.Uint64(), now)
-			if got != refusal || got == core.NotRefused && (a.Node != node || a.Why != why) {
+			if got != refusal || (got == core.NotRefused && (a.Node != node || a.Why != why)) {
 				t.Fatalf("seed %d, key %d: Begin = node %d, %v, refusal %v; want node %d, %v, refusal %v as in the model", seed, i, a.Node, a.Why, got, node, why, refusal)
 			}
 			seen[a.Why.String()+" "+got.String()]++

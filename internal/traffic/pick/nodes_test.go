@@ -13,7 +13,8 @@ import (
 // setState puts a node into each of the named states.
 func setState(p *core.PoolView, ref core.NodeRef, states ...string) {
 	defer p.Seal()
-	n, listed := &p.Nodes[ref], &p.Table.Roster[ref]
+	n := &p.Nodes[ref]
+	listed := &p.Table.Roster[ref]
 	for _, state := range states {
 		switch state {
 		case "up":
@@ -133,7 +134,8 @@ func TestUrgencyOfAStrayConnection(t *testing.T) {
 		{owner: []string{"dead"}, want: pick.AtHome},
 		{owner: []string{"removed"}, current: []string{"removed"}, want: pick.AtHome},
 	} {
-		p, k := pool(t, owned, 1, 1), key("room")
+		p := pool(t, owned, 1, 1)
+		k := key("room")
 		o := order(p, k)
 		setState(p, o[0], c.owner...)
 		setState(p, o[1], c.current...)
@@ -199,7 +201,9 @@ func TestRoomForQueuedRequests(t *testing.T) {
 		p.Settings.MaxInFlight = c.limit
 		load(p, 0, c.inFlight)
 		setState(p, 0, c.states...)
-		room, slot, open := pick.HasRoom(p), pick.HasSlot(p, 0, c.promised), admit.HasOpenSlot(p, 0, c.promised, now)
+		room := pick.HasRoom(p)
+		slot := pick.HasSlot(p, 0, c.promised)
+		open := admit.HasOpenSlot(p, 0, c.promised, now)
 		if room != c.room || slot != c.slot || open != c.open {
 			t.Errorf("%+v: HasRoom = %t, HasSlot = %t, HasOpenSlot = %t", c, room, slot, open)
 		}
@@ -249,7 +253,8 @@ func TestTicketCountsAtOneNode(t *testing.T) {
 }
 
 func TestOwnerIsNotChosenInAMinorityOrWithoutHealth(t *testing.T) {
-	p, k := pool(t, owned, 1), key("room")
+	p := pool(t, owned, 1)
+	k := key("room")
 	p.Minority = true
 	refused(t, p, k, &pick.Request{}, core.RefusedOwner)
 	p.AwaitsMajority = true
@@ -264,7 +269,8 @@ func TestOwnerIsNotChosenInAMinorityOrWithoutHealth(t *testing.T) {
 }
 
 func TestOwnerInBackoffIsUndecidedUnlessRelayed(t *testing.T) {
-	p, k := pool(t, core.Policy{Homes: 1, Owner: core.Available, HoldFor: time.Second}, 1, 1), key("room")
+	p := pool(t, core.Policy{Homes: 1, Owner: core.Available, HoldFor: time.Second}, 1, 1)
+	k := key("room")
 	owner := order(p, k)[0]
 	p.Settings.MaxInFlight = 1
 	load(p, owner, 1)
@@ -294,7 +300,8 @@ func TestPinnedOrUnspreadKeyHasNoSpread(t *testing.T) {
 		"pinned":    func(p *core.PoolView, k *core.Key) { with(p, k, core.Pin, 0) },
 		"no spread": func(p *core.PoolView, _ *core.Key) { p.Settings.NoSpread = true },
 	} {
-		p, k := pool(t, shared, equal(4)...), key("hot")
+		p := pool(t, shared, equal(4)...)
+		k := key("hot")
 		open(t, p, k, 12)
 		change(p, k)
 		if got := pick.SpreadOf(p, k.Hash).Homes; got != nil {
@@ -304,7 +311,8 @@ func TestPinnedOrUnspreadKeyHasNoSpread(t *testing.T) {
 }
 
 func TestHotKeyReplacesADeadHomeWithTheNextNode(t *testing.T) {
-	p, k := pool(t, shared, equal(10)...), key("hot")
+	p := pool(t, shared, equal(10)...)
+	k := key("hot")
 	o := order(p, k)
 	kill(p, o[1])
 	open(t, p, k, 8)
@@ -314,7 +322,8 @@ func TestHotKeyReplacesADeadHomeWithTheNextNode(t *testing.T) {
 }
 
 func TestHotKeyPrefersAnIdleHomeWithItsFullShare(t *testing.T) {
-	p, k := pool(t, shared, equal(10)...), key("hot")
+	p := pool(t, shared, equal(10)...)
+	k := key("hot")
 	o := order(p, k)
 	open(t, p, k, 4)
 	setShare(p, o[1], 100)
@@ -331,7 +340,8 @@ func TestRequestWithoutAKeyIsServedIfAllSharesAreReduced(t *testing.T) {
 
 func TestRequestWithoutAKeyFindsTheIdleNodeOfALightlyLoadedPool(t *testing.T) {
 	for others, want := range map[int64][2]int{1: {100, 100}, 10: {10, 45}} {
-		p, found := pool(t, shared, equal(8)...), 0
+		p := pool(t, shared, equal(8)...)
+		found := 0
 		for ref := range core.NodeRef(7) {
 			load(p, ref, others)
 		}

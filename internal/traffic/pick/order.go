@@ -27,7 +27,8 @@ func (o *order) at(i int) core.NodeRef {
 	// A stride that is coprime to the roster's length permutes the roster. If the permutation
 	// yields a node that is already in the row, use the node that it yields at that node's row
 	// position instead.
-	n, strides := uint32(len(o.table.Roster)), o.table.Stride
+	n := uint32(len(o.table.Roster))
+	strides := o.table.Stride
 	stride := strides[o.slot%uint32(len(strides))]
 	for {
 		ref := core.NodeRef((o.slot/core.MaxStrides%n + uint32(i)*stride) % n)
@@ -54,6 +55,7 @@ func (o *order) span(p *core.PoolView, homes int) int {
 			active--
 		}
 	}
-	rest, active := len(p.Nodes)-core.RowLen, max(active, 1)
+	rest := len(p.Nodes) - core.RowLen
+	active = max(active, 1)
 	return core.RowLen + min(rest, (homes*rest+active-1)/active)
 }

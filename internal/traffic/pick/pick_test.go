@@ -134,7 +134,8 @@ func TestAttemptDescribesChosenNode(t *testing.T) {
 	stamped := *p.Table
 	stamped.Epoch = core.Epoch{Term: 2, Seq: 9}
 	p.Table = &stamped
-	k, tried := key("k"), pick.Request{}
+	k := key("k")
+	tried := pick.Request{}
 	home := order(p, k)[0]
 	a := begin(t, p, k, &tried, home, core.WhyHome)
 	n := &p.Nodes[home]
@@ -153,7 +154,8 @@ func TestAttemptDescribesChosenNode(t *testing.T) {
 }
 
 func TestWithoutSpreadHomesAreUsedFirstToLast(t *testing.T) {
-	p, k := pool(t, shared, equal(10)...), key("busy")
+	p := pool(t, shared, equal(10)...)
+	k := key("busy")
 	p.Settings.NoSpread = true
 	o := order(p, k)
 	var whys []core.Why
@@ -237,7 +239,8 @@ func TestLimitFollowsTheFormula(t *testing.T) {
 }
 
 func TestNodeReportingPressureIsAvoidedUntilReportDecays(t *testing.T) {
-	p, k := pool(t, shared, equal(10)...), key("k")
+	p := pool(t, shared, equal(10)...)
+	k := key("k")
 	o := order(p, k)
 	p.Nodes[o[0]].Live.Report(core.Load{Has: true, Pressure: 65535}, now)
 	at := func(seconds int64) core.NodeRef {
@@ -285,7 +288,8 @@ func TestDeadHomeIsReplacedByTheNextAndNothingElseMoves(t *testing.T) {
 }
 
 func TestFirstSuccessorServesWithoutHealthyHome(t *testing.T) {
-	p, k := pool(t, shared, equal(10)...), key("k")
+	p := pool(t, shared, equal(10)...)
+	k := key("k")
 	o := order(p, k)
 	kill(p, o[0], o[1])
 	begin(t, p, k, &pick.Request{}, o[2], core.WhyNextHome)
@@ -297,7 +301,8 @@ func TestFirstSuccessorServesWithoutHealthyHome(t *testing.T) {
 }
 
 func TestNodeInBackoffIsSkipped(t *testing.T) {
-	p, k := pool(t, shared, equal(3)...), key("k")
+	p := pool(t, shared, equal(3)...)
+	k := key("k")
 	o := order(p, k)
 	p.Nodes[o[0]].Live.BackoffUntil.Store(now + 1)
 	begin(t, p, k, &pick.Request{}, o[1], core.WhyNextHome)
@@ -314,7 +319,8 @@ func TestNodeInBackoffIsSkipped(t *testing.T) {
 
 func TestPanicModeTriesUnhealthyNodes(t *testing.T) {
 	for _, agreed := range []bool{true, false} {
-		p, k := pool(t, shared, equal(5)...), key("k")
+		p := pool(t, shared, equal(5)...)
+		k := key("k")
 		o := order(p, k)
 		for _, ref := range o {
 			if agreed {
@@ -353,7 +359,8 @@ func firstOpen(p *core.PoolView, rnd uint64) core.NodeRef {
 }
 
 func TestTriedNodesAreNotTriedAgain(t *testing.T) {
-	p, k := pool(t, shared, equal(3)...), key("k")
+	p := pool(t, shared, equal(3)...)
+	k := key("k")
 	o := order(p, k)
 	var tried pick.Request
 	for i, ref := range o {
@@ -405,7 +412,8 @@ func TestHardLimitHoldsAndIsScaledByWeight(t *testing.T) {
 }
 
 func TestPanicModeTriesADeadMachineLast(t *testing.T) {
-	p, k := pool(t, shared, equal(3)...), key("k")
+	p := pool(t, shared, equal(3)...)
+	k := key("k")
 	o := order(p, k)
 	kill(p, o...)
 	p.Nodes[o[0]].StaysDown = true
@@ -416,7 +424,8 @@ func TestPanicModeTriesADeadMachineLast(t *testing.T) {
 }
 
 func TestHardLimitHoldsInPanicMode(t *testing.T) {
-	p, k := pool(t, shared, equal(2)...), key("k")
+	p := pool(t, shared, equal(2)...)
+	k := key("k")
 	p.Settings.MaxInFlight = 1
 	o := order(p, k)
 	kill(p, o...)
@@ -426,7 +435,8 @@ func TestHardLimitHoldsInPanicMode(t *testing.T) {
 }
 
 func TestHardLimitHoldsForNodesInBackoff(t *testing.T) {
-	p, k := pool(t, shared, equal(2)...), key("k")
+	p := pool(t, shared, equal(2)...)
+	k := key("k")
 	p.Settings.MaxInFlight = 1
 	o := order(p, k)
 	for _, ref := range o {
@@ -474,7 +484,8 @@ func TestHardLimitHoldsAcrossThreads(t *testing.T) {
 var owned = core.Policy{Homes: 1, Owner: core.Available, WalkFloor: core.DefaultWalkFloor}
 
 func TestExclusiveKeysGoOnlyToTheirOwner(t *testing.T) {
-	p, k := pool(t, owned, equal(5)...), key("group")
+	p := pool(t, owned, equal(5)...)
+	k := key("group")
 	o := order(p, k)
 	load(p, o[0], 100_000) // the owner keeps its key under any load
 	p.Nodes[o[0]].Live.BackoffUntil.Store(now + 1e9)
@@ -495,7 +506,8 @@ func TestExclusiveKeysGoOnlyToTheirOwner(t *testing.T) {
 }
 
 func TestDrainingOwnerHandsOver(t *testing.T) {
-	p, k := pool(t, owned, equal(5)...), key("group")
+	p := pool(t, owned, equal(5)...)
+	k := key("group")
 	o := order(p, k)
 	closed := *p.Table
 	closed.Roster = slices.Clone(p.Table.Roster)
@@ -520,14 +532,16 @@ func TestExceptionsOverrideTheSlot(t *testing.T) {
 		core.Pin:        core.WhyPin,
 		core.MovedGroup: core.WhyMoved,
 	} {
-		p, k := pool(t, shared, equal(10)...), key("k")
+		p := pool(t, shared, equal(10)...)
+		k := key("k")
 		o := order(p, k)
 		with(p, k, cause, o[7])
 		begin(t, p, k, &pick.Request{}, o[7], why)
 		kill(p, o[7])
 		begin(t, p, k, &pick.Request{}, o[0], core.WhySuccessor)
 	}
-	p, k := pool(t, owned, equal(10)...), key("k")
+	p := pool(t, owned, equal(10)...)
+	k := key("k")
 	o := order(p, k)
 	with(p, k, core.MovedGroup, o[7])
 	begin(t, p, k, &pick.Request{}, o[7], core.WhyMoved)
@@ -641,7 +655,8 @@ func TestInFlightCountersReturnToZero(t *testing.T) {
 }
 
 func TestOwnerWithoutAnAddressIsAwaited(t *testing.T) {
-	p, k := pool(t, core.Policy{Homes: 1, Owner: core.Available, HoldFor: 3 * time.Second}, equal(2)...), key("room")
+	p := pool(t, core.Policy{Homes: 1, Owner: core.Available, HoldFor: 3 * time.Second}, equal(2)...)
+	k := key("room")
 	owner := order(p, k)[0]
 	p.Nodes[owner].Addr = ""
 	var tried pick.Request

@@ -41,7 +41,8 @@ func TestClientThatLeavesCountsOnlyWhileItAwaitsTheCurrentProcess(t *testing.T) 
 }
 
 func TestCallIsPendingUntilItsHeadArrives(t *testing.T) {
-	p, k := pool(t, shared, 1, 1), key("stream")
+	p := pool(t, shared, 1, 1)
+	k := key("stream")
 	a := begin(t, p, k, &pick.Request{}, order(p, k)[0], core.WhyHome)
 	tag := keyload.Tag(a.Key)
 	sent := &a.Live.Samples.Sent[tag%core.SentSlots]
@@ -121,7 +122,8 @@ func TestBusyResponseOfASessionOrAFailingKeyIsNotRetried(t *testing.T) {
 		{homes: 1, failing: true, want: core.StepDone},
 		{homes: 2, failing: true, want: core.StepRetry},
 	} {
-		p, k := pool(t, core.Policy{Homes: c.homes, WalkFloor: core.DefaultWalkFloor}, equal(4)...), key("k")
+		p := pool(t, core.Policy{Homes: c.homes, WalkFloor: core.DefaultWalkFloor}, equal(4)...)
+		k := key("k")
 		p.Settings.RetryOn503 = core.RetryAll
 		earlier := hang(p, k, 2)[0]
 		if c.failing {

@@ -25,7 +25,7 @@ const (
 
 // chooseOwnNode chooses the node that has the session, or makes the request wait for it.
 func (s *search) chooseOwnNode(ref core.NodeRef, why core.Why) choice {
-	if own := s.request.own; own == foundSilent || own == awaitsSilent && s.node(ref).InBackoff(s.now) {
+	if own := s.request.own; own == foundSilent || (own == awaitsSilent && s.node(ref).InBackoff(s.now)) {
 		return refuse(core.RefusedUndecided)
 	}
 	c := s.chooseOrWait(ref, why)

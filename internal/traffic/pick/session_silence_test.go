@@ -13,7 +13,8 @@ func TestRequestWaitsForTheSilentNodeOfItsSession(t *testing.T) {
 	replay := core.Replay{Idempotent: true, Replayable: true}
 	for _, fault := range []core.Fault{core.FaultConnect, core.FaultResolve, core.FaultRelay} {
 		p, _ := sessionPool(t, core.NewKeysAuto, equal(4)...)
-		k, r := cookieOf(p, own, 1), &pick.Request{}
+		k := cookieOf(p, own, 1)
+		r := &pick.Request{}
 		for range 2 * core.MaxTries {
 			a := begin(t, p, k, r, own, core.WhyCookie)
 			if pick.HasAlternative(p, &a, k, true, replay, r, 1, now) {
@@ -39,7 +40,9 @@ func TestRequestWaitsForTheSilentNodeOfItsSession(t *testing.T) {
 func TestSessionThatAvoidedARefusingNodeStaysOnItsNewOne(t *testing.T) {
 	const own = 2
 	p, _ := sessionPool(t, core.NewKeysAuto, equal(4)...)
-	k, r, live := hashed(p, key("user")), &pick.Request{}, p.Nodes[own].Live
+	k := hashed(p, key("user"))
+	r := &pick.Request{}
+	live := p.Nodes[own].Live
 	pick.Bind(p, k.Hash, own, now)
 	live.BackoffUntil.Store(now + 1)
 	live.DialError.Store(&core.DialError{Rejected: true})
@@ -56,10 +59,12 @@ func TestSessionThatAvoidedARefusingNodeStaysOnItsNewOne(t *testing.T) {
 func TestSentRequestDialsAnewIfNoOtherTestsItsSilentNode(t *testing.T) {
 	const own, other = 0, 1
 	p, _ := sessionPool(t, core.NewKeysAuto, equal(2)...)
-	k, r := cookieOf(p, own, 1), &pick.Request{}
+	k := cookieOf(p, own, 1)
+	r := &pick.Request{}
 	a := begin(t, p, k, r, own, core.WhyCookie)
 	pick.CountUnacked(p, &a, now, now)
-	p.Nodes[own].Health, p.Nodes[own].InGrace = core.Unhealthy, true
+	p.Nodes[own].Health = core.Unhealthy
+	p.Nodes[own].InGrace = true
 	out(p, own)
 	later := mono.Time(now).Add(pick.Backoff)
 	if pick.HasAlternative(p, &a, k, true, replays[get], r, 1, later-1) {

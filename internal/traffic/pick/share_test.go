@@ -98,7 +98,8 @@ func TestPacedNodeGetsOneRequestOfABatch(t *testing.T) {
 		p := pool(t, shared, 1, 1)
 		p.Nodes[0].Paced = true
 		for batch, want := range []int{1, 0, 1} {
-			at, got := mono.Time(now).Add(time.Duration(batch)*50*time.Millisecond), 0
+			at := mono.Time(now).Add(time.Duration(batch) * 50 * time.Millisecond)
+			got := 0
 			for i := range uint64(100) {
 				a, refusal := pick.Begin(p, keyOf(i), &pick.Request{}, i*0x9e3779b97f4a7c15, at)
 				if refusal != core.NotRefused {

@@ -34,7 +34,8 @@ func TestSessionStaysWhileItsNodeCanServeIt(t *testing.T) {
 	} {
 		p, _ := sessionPool(t, core.NewKeysAuto, equal(4)...)
 		p.Settings.RefuseUnhealthy = true
-		cookie, learned := cookieOf(p, own, 1), hashed(p, key("learned"))
+		cookie := cookieOf(p, own, 1)
+		learned := hashed(p, key("learned"))
 		pick.Bind(p, learned.Hash, own, now)
 		setState(p, own, c.states...)
 		for _, k := range []*core.Key{cookie, learned} {
@@ -68,7 +69,7 @@ func TestOnlyIdleSessionsLeaveADrainingNode(t *testing.T) {
 		setState(p, own, c.state)
 		sticky.SetAge(k, int64(later))
 		a, _ := pick.Begin(p, k, &pick.Request{}, 0, later)
-		if (a.Node == own) != c.stays || c.stays && (a.Why == core.WhyCookie) != c.cookie {
+		if (a.Node == own) != c.stays || (c.stays && (a.Why == core.WhyCookie) != c.cookie) {
 			t.Errorf("%+v: the session of node %d went to node %d (%v)", c, own, a.Node, a.Why)
 		}
 	}
@@ -162,13 +163,19 @@ func TestClientStaysUnderLoadButLeavesADrainingNode(t *testing.T) {
 		p := pool(t, shared, equal(4)...)
 		k := hashed(p, &core.Key{Bytes: []byte("client"), Stays: true})
 		o := order(p, k)
-		own, why, next, nextWhy := o[0], core.WhyHome, o[1], core.WhyNextHome
+		own := o[0]
+		why := core.WhyHome
+		next := o[1]
+		nextWhy := core.WhyNextHome
 		if remembers {
 			p.Settings.Remember = time.Minute
 			p.Seal()
 			choices.Configure(p.Live, time.Minute, false, 0)
 			pick.Bind(p, k.Hash, o[2], now)
-			own, why, next, nextWhy = o[2], core.WhyRemembered, o[0], core.WhyHome
+			own = o[2]
+			why = core.WhyRemembered
+			next = o[0]
+			nextWhy = core.WhyHome
 		}
 		load(p, own, 1000)
 		var tried pick.Request

@@ -84,9 +84,16 @@ func (x *attempts) begin(scratch []byte, s *core.Snapshot, p *Peer, start mono.T
 		scratch = make([]byte, 0, core.MaxKey)
 	}
 	x.outgoing = &x.own
-	x.scratch, x.listener, x.peer = scratch, s.Listener(p.Listener), p
-	x.Request.SNI, x.Request.Cert, x.Request.TLVs = p.SNI, p.Cert, p.TLVs
-	x.Record.Start, x.Record.Listener, x.Record.Client, x.Record.ClientPort = start, p.Listener, p.Addr, p.Port
+	x.scratch = scratch
+	x.listener = s.Listener(p.Listener)
+	x.peer = p
+	x.Request.SNI = p.SNI
+	x.Request.Cert = p.Cert
+	x.Request.TLVs = p.TLVs
+	x.Record.Start = start
+	x.Record.Listener = p.Listener
+	x.Record.Client = p.Addr
+	x.Record.ClientPort = p.Port
 }
 
 // unixSeconds returns the time of day, for the expiry of tokens.
@@ -149,13 +156,16 @@ func (x *attempts) useValue(value []byte, index int) {
 		if program.Lookup != nil && program.Lookup.URL != "" {
 			x.Lookup = program.Lookup
 		} else {
-			x.valueLen, x.program = uint16(len(value)), uint8(index+1)
+			x.valueLen = uint16(len(value))
+			x.program = uint8(index + 1)
 		}
 		if group := route.ListedGroup(program, value); group != "" {
 			key = append(value[len(value):], group...) // in scratch, after the value
 		}
 	}
-	x.Key, x.Record.Key, x.keyed = core.Key{Bytes: key}, key, true
+	x.Key = core.Key{Bytes: key}
+	x.Record.Key = key
+	x.keyed = true
 }
 
 // value returns the key program's result before its look_up file was applied.
@@ -226,12 +236,18 @@ func (x *attempts) start(a core.Attempt, now mono.Time) {
 	if a.Port != "" {
 		a.Addr = x.Pool.Nodes[a.Node].AddrOf(a.Port)
 	}
-	x.Attempt, x.Sent, x.began, x.fault = a, false, now, core.NoFault
+	x.Attempt = a
+	x.Sent = false
+	x.began = now
+	x.fault = core.NoFault
 	r := &x.Record
 	if local := a.Live.Local.Load(); local != nil {
 		local.NoteClient(x.Request.Client)
 	}
-	r.Node, r.Via, r.Why, r.Tries = a.ID, "", a.Why, x.tried.History.Attempts()
+	r.Node = a.ID
+	r.Via = ""
+	r.Why = a.Why
+	r.Tries = x.tried.History.Attempts()
 	if a.Via != nil {
 		r.Via = a.Via.Member
 	}
@@ -279,7 +295,8 @@ func (x *attempts) AppendProxy(dst []byte, local netip.AddrPort) []byte {
 	if version == 1 {
 		return proxyproto.AppendV1(dst, &h)
 	}
-	authority, alpn := proxyproto.TLV{Type: proxyproto.TypeAuthority, Value: x.Request.SNI}, proxyproto.TLV{Type: proxyproto.TypeALPN, Value: p.ALPN}
+	authority := proxyproto.TLV{Type: proxyproto.TypeAuthority, Value: x.Request.SNI}
+	alpn := proxyproto.TLV{Type: proxyproto.TypeALPN, Value: p.ALPN}
 	if !p.TLS {
 		return proxyproto.AppendV2(dst, &h, authority, alpn)
 	}

@@ -44,12 +44,14 @@ const (
 // requireAuth adds the check of the request's own route, or of one that covers it. If ok is false,
 // reply refuses the request.
 func (x *Exchange) requireAuth(s *core.Snapshot, guard *core.Route) (reply LocalReply, ok bool) {
-	own, auth := x.Record.Route, guard.Auth
-	judgesBoth, rewriteOK := false, true
+	own := x.Record.Route
+	auth := guard.Auth
+	judgesBoth := false
+	rewriteOK := true
 	if !auth.IsBasic() && own.Rewrite != nil {
 		judgesBoth, rewriteOK = route.GuardsRewritten(x.listener, auth.PoolID, own, &x.Request)
 	}
-	if !rewriteOK || !auth.IsBasic() && route.IsAmbiguous(own, guard, &x.Request) {
+	if !rewriteOK || (!auth.IsBasic() && route.IsAmbiguous(own, guard, &x.Request)) {
 		return LocalReply{400, "path_ambiguous", "the authentication service and the node could read this path differently"}, false
 	}
 	if x.auth == nil {

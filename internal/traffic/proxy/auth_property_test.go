@@ -126,7 +126,8 @@ func TestNoRequestReachesARestrictedPathWithoutConsent(t *testing.T) {
 				s.snap.Pool("login").Nodes[0].EffectiveWeight = 0 // it fails its health checks
 				s.snap.Pool("login").Seal()
 			}
-			target, forged := g.target(), g.oneOf(trusted...)
+			target := g.target()
+			forged := g.oneOf(trusted...)
 			v := s.get(core.ListenerID(g.IntN(2)), target, g.oneOf("Host: app.test", "Host: APP.test:80", "Host: public.test"),
 				g.oneOf("Cookie: user=ann", "Cookie: a=b"), forged+": forged")
 			if v.node.pool != "app" {
@@ -137,7 +138,7 @@ func TestNoRequestReachesARestrictedPathWithoutConsent(t *testing.T) {
 			}
 			for kind, served := range servedPaths(v.node.RequestURI) {
 				// A route for /admin/* does not cover //host/admin, so only a check that took place must allow for it.
-				if !strings.HasPrefix(served, "/admin/") || kind == 2 && len(v.subrequests) == 0 {
+				if !strings.HasPrefix(served, "/admin/") || (kind == 2 && len(v.subrequests) == 0) {
 					continue
 				}
 				consents := func(q sent) bool {

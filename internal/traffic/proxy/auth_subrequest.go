@@ -34,7 +34,8 @@ func (x *Exchange) InSubrequest() bool { return x.outgoing != &x.own }
 
 // BeginSubrequest directs the next attempts to the service of NextAuth.
 func (x *Exchange) BeginSubrequest(now mono.Time) {
-	check, sub := &x.auth.checks[x.auth.passed], &x.auth.subrequest
+	check := &x.auth.checks[x.auth.passed]
+	sub := &x.auth.subrequest
 	sub.outgoing = outgoing{Pool: check.service, port: &check.Port, method: h1.GET, bodiless: true}
 	sub.deadline = now.Add(check.Timeout)
 	x.outgoing = &sub.outgoing
@@ -64,7 +65,8 @@ func (x *Exchange) limitToSubrequest(timeout time.Duration, now mono.Time) time.
 // appendSubrequest appends the head for the service. Only the listener's header rules apply, because
 // those of the route are written for its nodes.
 func (x *Exchange) appendSubrequest(dst []byte) []byte {
-	h, t := x.head, x.text
+	h := x.head
+	t := x.text
 	dst = append(append(append(dst, "GET "...), x.NextAuth().Path...), " HTTP/1.1\r\n"...)
 	dst = h1.AppendField(dst, "Host", cmp.Or(x.NextAuth().Host, x.serviceHost()))
 	start := len(dst)
@@ -96,7 +98,8 @@ func (x *Exchange) serviceHost() string {
 }
 
 func (x *Exchange) appendDescription(dst []byte) []byte {
-	check, r := &x.auth.checks[x.auth.passed], x.Request
+	check := &x.auth.checks[x.auth.passed]
+	r := x.Request
 	if check.subject == afterRewrite {
 		r = route.Rewritten(x.Record.Route, &x.Request)
 	}
@@ -154,8 +157,10 @@ func (x *Exchange) DiscardAnswer(h *h1.Head, in []byte) (complete, wait bool) {
 // TakeGrant takes the fields and cookies of a granting response. The engine then ends the attempt, and
 // calls SubrequestPassed.
 func (x *Exchange) TakeGrant(h *h1.Head, text string) {
-	check, grant := &x.auth.checks[x.auth.passed], &x.auth.grant
-	names, before := check.Copy, len(grant.Fields)
+	check := &x.auth.checks[x.auth.passed]
+	grant := &x.auth.grant
+	names := check.Copy
+	before := len(grant.Fields)
 	if check.subject == beforeRewrite || check.copied {
 		names = nil // the node gets the fields for its own path, from the first reading that has any
 	}

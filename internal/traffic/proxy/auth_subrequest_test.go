@@ -10,7 +10,8 @@ import (
 
 func TestSubrequestLeavesTheClientsRequestUnchanged(t *testing.T) {
 	w := newWorld(t)
-	x, rt := &w.x, w.snap.Listeners[0].Routes[0]
+	x := &w.x
+	rt := w.snap.Listeners[0].Routes[0]
 	rt.Auth = &core.Auth{PoolID: "p", Path: "/check", Timeout: time.Second}
 	rt.SendToAll = true
 	x.Env.Scratch.Text = func(b []byte) string { return string(b) }

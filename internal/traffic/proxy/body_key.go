@@ -41,7 +41,8 @@ func (x *Exchange) StartBodyPeek(p *BodyPeek, out []byte) []byte {
 		x.startScan(p)
 	}
 	if x.flags.expect {
-		out, x.flags.continued = append(out, "HTTP/1.1 100 Continue\r\n\r\n"...), true
+		out = append(out, "HTTP/1.1 100 Continue\r\n\r\n"...)
+		x.flags.continued = true
 	}
 	return out
 }
@@ -74,7 +75,8 @@ func (x *Exchange) PeekBody(s *core.Snapshot, p *BodyPeek, in []byte, end bool, 
 	if err == nil && end && !p.body.Body.Done() {
 		err = h1.ErrTruncated
 	}
-	result, reply := Ready, LocalReply{}
+	result := Ready
+	reply := LocalReply{}
 	switch {
 	case !x.KeyInBody:
 	case x.RouteInBody():

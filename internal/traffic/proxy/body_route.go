@@ -43,7 +43,7 @@ func (x *Exchange) awaitRoute(s *core.Snapshot) (reply LocalReply, ok bool) {
 // RouteInBody reports whether an accepted exchange still waits for its body to select the route. It
 // has no pool until then.
 func (x *Exchange) RouteInBody() bool {
-	return x.Record.Route == nil || x.auth != nil && x.auth.shared.provisional
+	return x.Record.Route == nil || (x.auth != nil && x.auth.shared.provisional)
 }
 
 // findBodyRoute matches the routes once the body is complete, and then finds the key. err is the

@@ -65,7 +65,7 @@ func (x *Exchange) applyShared(s *core.Snapshot) (reply LocalReply, ok bool) {
 // sharesCheck reports whether both routes need a check, and would present the same request to it.
 func sharesCheck(a, b *core.Route) bool {
 	return a.Auth != nil && b.Auth != nil && a.Auth.SameCheck(b.Auth) &&
-		(a.Auth.IsBasic() || a.Rewrite == nil && b.Rewrite == nil && slices.Equal(a.Reserved, b.Reserved))
+		(a.Auth.IsBasic() || (a.Rewrite == nil && b.Rewrite == nil && slices.Equal(a.Reserved, b.Reserved)))
 }
 
 // leastLimited returns the route that admits the client soonest, and of those the one with the highest
@@ -78,7 +78,7 @@ func (x *Exchange) leastLimited(routes []*core.Route) (best *core.Route, limited
 			return routes[0], false
 		}
 		wait := x.Rates.Limiter.Wait(rt, false, rate.Client(x.Request.Client), *x.Rates.Now)
-		if wait < leastWait || wait == leastWait && rt.Rates[i].Cost < leastCost {
+		if wait < leastWait || (wait == leastWait && rt.Rates[i].Cost < leastCost) {
 			best = rt
 			leastWait = wait
 			leastCost = rt.Rates[i].Cost

@@ -91,7 +91,8 @@ func TestSecretPathIsNotRecordedWithoutARoute(t *testing.T) {
 }
 
 func TestOnlySharedAuthPrecedesTheBody(t *testing.T) {
-	staff, guests := &core.Auth{Users: "staff"}, &core.Auth{Users: "guests"}
+	staff := &core.Auth{Users: "staff"}
+	guests := &core.Auth{Users: "guests"}
 	for name, c := range map[string]struct {
 		other core.Route
 		want  Need

@@ -71,14 +71,16 @@ func FuzzCacheControl(f *testing.F) {
 		if !valid.MatchString(value) {
 			return
 		}
-		want, noStore, lifetime := "", false, false
+		want := ""
+		noStore := false
+		lifetime := false
 		for _, m := range directive.FindAllStringSubmatch(value, -1) {
 			name := strings.ToLower(m[1])
 			if !slices.Contains([]string{"public", "private", "s-maxage"}, name) {
 				want += ", " + m[0]
 			}
 			noStore = noStore || strings.EqualFold(m[0], "no-store")
-			lifetime = lifetime || name == "public" || (name == "max-age" || name == "s-maxage") && !strings.HasSuffix(m[0], "=0")
+			lifetime = lifetime || name == "public" || ((name == "max-age" || name == "s-maxage") && !strings.HasSuffix(m[0], "=0"))
 		}
 		if got != want {
 			t.Errorf("appendClientDirectives(%q) = %q, want %q", value, got, want)

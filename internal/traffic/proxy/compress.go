@@ -20,7 +20,7 @@ func (x *Exchange) compressResponse(dst []byte, statusAt, start int, h *h1.Head,
 	res := compress.Inspect(x.Env.Scratch.Text(dst[start:]))
 	copyTag := x.copyTag(res.StrongTag)
 	confirmed := copyTag != "" && h.Status == 304
-	if h.Status == 101 || h.Status == 204 || x.GRPC() || !confirmed && !res.Eligible(h.Status) {
+	if h.Status == 101 || h.Status == 204 || x.GRPC() || (!confirmed && !res.Eligible(h.Status)) {
 		return dst
 	}
 	if h.Status != 206 && h.Status != 304 && x.isSmall(h, text[h.Size:]) {
@@ -86,7 +86,8 @@ func (x *Exchange) isSmall(h *h1.Head, arrived string) bool {
 		return false
 	}
 	var buf [compress.MinBody]byte
-	in, body := buf[:copy(buf[:], arrived)], x.ResBody.Body
+	in := buf[:copy(buf[:], arrived)]
+	body := x.ResBody.Body
 	for !body.Done() {
 		ev, used, _, err := body.Next(in)
 		if err != nil || ev == h1.NeedMore {

@@ -22,4 +22,7 @@ func appendDate(dst []byte, now int64) []byte {
 }
 
 // twoDigits writes n as two decimal digits.
-func twoDigits(at []byte, n int) { at[0], at[1] = byte('0'+n/10%10), byte('0'+n%10) }
+func twoDigits(at []byte, n int) {
+	at[0] = byte('0' + n/10%10)
+	at[1] = byte('0' + n%10)
+}

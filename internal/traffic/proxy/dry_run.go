@@ -39,7 +39,8 @@ func (x *DryRun) TCP(s *core.Snapshot, p Peer, now mono.Time) {
 
 // HTTP runs the steps of a request with the given head, up to the choice of a node.
 func (x *DryRun) HTTP(s *core.Snapshot, p Peer, text string, now mono.Time) {
-	set, head := &s.Listener(p.Listener).Settings, new(h1.Head)
+	set := &s.Listener(p.Listener).Settings
+	head := new(h1.Head)
 	parser := h1.Parser{Limits: h1.Limits{Head: set.MaxHead, Fields: set.MaxFields}}
 	parser.Reset(h1.Request)
 	if _, err := parser.Parse([]byte(text), head); err != nil {
@@ -104,7 +105,7 @@ func (x *DryRun) Choose(now mono.Time) (r core.Refusal) {
 		r = x.Exchange.Choose(0, now)
 	}
 	queues := x.head != nil && x.MayQueue(r) && x.Pool.Live.Waiting.Load() < int64(x.Pool.Settings.QueueLen)
-	parks := r == core.RefusedUndecided || x.head == nil && x.awaitsNodes(r)
+	parks := r == core.RefusedUndecided || (x.head == nil && x.awaitsNodes(r))
 	if r != core.NotRefused && !queues && !parks {
 		x.Reply = refusalReply(r)
 	}

@@ -17,7 +17,8 @@ func (x *Exchange) appendErrorPage(dst []byte, r LocalReply) []byte {
 		if open < 0 {
 			return append(dst, page...)
 		}
-		dst, page = append(dst, page[:open]...), page[open:]
+		dst = append(dst, page[:open]...)
+		page = page[open:]
 		placeholder := page[:strings.IndexByte(page[:min(len(page), longestPlaceholder)], '}')+1]
 		switch placeholder {
 		case "{status}":
@@ -35,7 +36,8 @@ func (x *Exchange) appendErrorPage(dst []byte, r LocalReply) []byte {
 				dst = id.AppendTo(dst)
 			}
 		default:
-			dst, placeholder = append(dst, '{'), "{"
+			dst = append(dst, '{')
+			placeholder = "{"
 		}
 		page = page[len(placeholder):]
 	}

@@ -133,7 +133,8 @@ const MaxInterim = 16
 // with Next. Otherwise reply is the response to send.
 func (x *Exchange) Accept(s *core.Snapshot, p *Peer, h *h1.Head, text string, start, now mono.Time) (reply LocalReply, ok bool) {
 	x.reset(s, p, start)
-	x.head, x.text = h, text
+	x.head = h
+	x.text = text
 	if x.auth != nil {
 		x.auth.shared = sharedRules{}
 	}
@@ -144,7 +145,8 @@ func (x *Exchange) Accept(s *core.Snapshot, p *Peer, h *h1.Head, text string, st
 	x.ReqBody.Limit = x.listener.Settings.MaxBody
 	x.Close = x.Close || !h.Persistent() || x.listener.Retired
 
-	r, rec := &x.Request, &x.Record
+	r := &x.Request
+	rec := &x.Record
 	r.Method = h.MethodName.In(text)
 	if x.Env != nil {
 		r.Scratch = &x.Env.Scratch
@@ -163,12 +165,16 @@ func (x *Exchange) Accept(s *core.Snapshot, p *Peer, h *h1.Head, text string, st
 	} else if r.Target == "" {
 		r.Target = "/"
 	}
-	rec.Method, rec.Host, rec.Target, rec.Proto = r.Method, r.Host, h.Target.In(text), x.proto()
+	rec.Method = r.Method
+	rec.Host = r.Host
+	rec.Target = h.Target.In(text)
+	rec.Proto = x.proto()
 
 	hops, limited := x.scanFields()
 	r.Client = x.findClient()
 	if r.Client != p.Addr {
-		rec.Client, rec.ClientPort = r.Client, 0 // the known port belongs to the proxy in front
+		rec.Client = r.Client
+		rec.ClientPort = 0 // the known port belongs to the proxy in front
 	}
 	set := &x.listener.Settings
 	if set.Logged {
@@ -219,7 +225,8 @@ func (x *Exchange) Accept(s *core.Snapshot, p *Peer, h *h1.Head, text string, st
 
 // seekKey finds the key, unless it comes after the head.
 func (x *Exchange) seekKey(now mono.Time) (reply LocalReply, ok bool) {
-	x.KeyInBody, x.KeyInMessage = x.needsBody(now), x.needsMessage(now)
+	x.KeyInBody = x.needsBody(now)
+	x.KeyInMessage = x.needsMessage(now)
 	if x.KeyInBody || x.KeyInMessage {
 		return LocalReply{}, true
 	}
@@ -334,9 +341,18 @@ func overLimitReply() LocalReply {
 }
 
 func (x *Exchange) reset(s *core.Snapshot, p *Peer, start mono.Time) {
-	scratch, extras, auth, env, rates, offset := x.scratch, x.extras, x.auth, x.Env, x.Rates, x.Record.Offset
+	scratch := x.scratch
+	extras := x.extras
+	auth := x.auth
+	env := x.Env
+	rates := x.Rates
+	offset := x.Record.Offset
 	*x = Exchange{Replayable: true} // drop all references to the previous exchange
-	x.extras, x.auth, x.Env, x.Rates, x.Record.Offset = extras, auth, env, rates, offset
+	x.extras = extras
+	x.auth = auth
+	x.Env = env
+	x.Rates = rates
+	x.Record.Offset = offset
 	x.begin(scratch, s, p, start)
 }
 
@@ -354,7 +370,9 @@ func (x *Exchange) proto() string {
 // scanFields extracts Early-Data, Max-Forwards and the fields that routes use. limited reports
 // whether Max-Forwards applies (RFC 9110, 7.6.2).
 func (x *Exchange) scanFields() (hops int64, limited bool) {
-	h, t, want := x.head, x.text, x.listener.FieldNames
+	h := x.head
+	t := x.text
+	want := x.listener.FieldNames
 	if len(want) == 0 && h.Seen&(1<<h1.MaxForwards|1<<h1.EarlyData) == 0 {
 		return 0, false
 	}
@@ -364,7 +382,8 @@ func (x *Exchange) scanFields() (hops int64, limited bool) {
 		case h1.MaxForwards:
 			if h.Method == h1.OPTIONS || h.Method == h1.TRACE {
 				if n, ok := number(f.Value.In(t)); ok {
-					hops, limited = n, true
+					hops = n
+					limited = true
 				}
 			}
 		case h1.EarlyData:
@@ -426,11 +445,19 @@ func (x *Exchange) Choose(rnd uint64, now mono.Time) core.Refusal {
 		refused = x.choose(rnd, now)
 	}
 	if refused != core.RefusedUnknownKey && refused != core.RefusedUnknownNode {
-		x.Key.Recall, x.Key.AwaitNode = false, false // only the first choice waits for other balancers
+		x.Key.Recall = false // only the first choice waits for other balancers
+		x.Key.AwaitNode = false
 	}
 	if refused == core.NotRefused {
-		x.Excused, x.Reused, x.ResetStatus, x.flags.busy, x.flags.unacked = false, false, 0, false, false
-		x.headAt, x.status, x.report, x.DeclaredLength = 0, 0, report{}, 0
+		x.Excused = false
+		x.Reused = false
+		x.ResetStatus = 0
+		x.flags.busy = false
+		x.flags.unacked = false
+		x.headAt = 0
+		x.status = 0
+		x.report = report{}
+		x.DeclaredLength = 0
 		x.countLocal()
 		if x.traced {
 			x.beginAttemptSpan(now)
@@ -472,7 +499,7 @@ func (x *Exchange) Idempotent() bool {
 // Repeatable reports whether the request is sure to be sent again if its connection turns out to be closed: it is
 // idempotent, and its whole body will be retained.
 func (x *Exchange) Repeatable() bool {
-	retained := x.bodiless || !x.head.Chunked && x.head.Length <= int64(x.Pool.Settings.ReplayBody)
+	retained := x.bodiless || (!x.head.Chunked && x.head.Length <= int64(x.Pool.Settings.ReplayBody))
 	return retained && x.Idempotent()
 }
 

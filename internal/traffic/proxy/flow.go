@@ -98,7 +98,7 @@ func (f *Flow) RawPrefix(in []byte) int {
 // Raw returns the number of upcoming bytes that can be forwarded without parsing, or -1 for all
 // bytes until the connection closes.
 func (f *Flow) Raw() int64 {
-	if f.Chunked || f.searching || f.Stream.Kind != redirect.NoStream || f.Limit > 0 && f.Body.Framing != h1.ByLength {
+	if f.Chunked || f.searching || f.Stream.Kind != redirect.NoStream || (f.Limit > 0 && f.Body.Framing != h1.ByLength) {
 		return 0
 	}
 	return f.Body.Raw()
@@ -115,7 +115,8 @@ func (f *Flow) overLimit() bool { return f.Limit > 0 && f.Bytes > f.Limit }
 // appendTrailer appends a trailer field if it may be forwarded (RFC 9110, 6.5.1). A load report is
 // recorded instead of forwarded.
 func (f *Flow) appendTrailer(dst, in []byte) []byte {
-	name, value := in[f.Body.Field.Name.Off:f.Body.Field.Name.End], in[f.Body.Field.Value.Off:f.Body.Field.Value.End]
+	name := in[f.Body.Field.Name.Off:f.Body.Field.Name.End]
+	value := in[f.Body.Field.Value.Off:f.Body.Field.Value.End]
 	if f.metadata && len(name) == len(grpcStatusField) && equalFold(string(name), grpcStatusField) {
 		f.status = parseGRPCStatus(value)
 	}

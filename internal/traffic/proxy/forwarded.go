@@ -58,7 +58,7 @@ func isForwardingField(name string) bool {
 	if len(name) < len(real) || name[0]|0x20 != 'x' {
 		return false
 	}
-	return route.SameField(name, real) || len(name) >= len(family) && route.SameField(name[:len(family)], family)
+	return route.SameField(name, real) || (len(name) >= len(family) && route.SameField(name[:len(family)], family))
 }
 
 // hasOddPunctuation reports whether a field name has punctuation other than dashes. A trusted proxy
@@ -202,14 +202,16 @@ func (x *Exchange) appendForwarding(dst []byte) []byte {
 
 func (x *Exchange) appendXForwarded(dst []byte) []byte {
 	dst = append(dst, "X-Forwarded-For: "...)
-	scheme, host := x.Request.Scheme, x.Request.Host
+	scheme := x.Request.Scheme
+	host := x.Request.Host
 	var copied h1.FieldSet
 	switch {
 	case x.trustsX():
 		dst = x.appendInherited(dst, h1.XForwardedFor)
 		copied = x.head.Seen
 	case x.trustsForwarded():
-		scheme, host = x.originalScheme(), x.originalHost()
+		scheme = x.originalScheme()
+		host = x.originalHost()
 		if x.Request.Client != x.peer.Addr {
 			dst = append(appendAddr(dst, x.Request.Client), ", "...)
 		}

@@ -117,8 +117,9 @@ func FuzzResponse(f *testing.F) {
 		if turn == Interim {
 			return
 		}
-		was, is := h1.ResponseBody(&w.res, h1.GET), h1.ResponseBody(&again, h1.GET)
-		if was.Framing != is.Framing && !(oldClient && was.Framing == h1.ByChunks && is.Framing == h1.ByClose) || was.Raw() != is.Raw() && was.Framing == h1.ByLength {
+		was := h1.ResponseBody(&w.res, h1.GET)
+		is := h1.ResponseBody(&again, h1.GET)
+		if (was.Framing != is.Framing && !(oldClient && was.Framing == h1.ByChunks && is.Framing == h1.ByClose)) || (was.Raw() != is.Raw() && was.Framing == h1.ByLength) {
 			t.Fatalf("response %q was forwarded as %q, want the same framing and length", text, out)
 		}
 		if is.Framing == h1.ByClose && again.Persistent() {
@@ -144,7 +145,7 @@ func FuzzFlow(f *testing.F) {
 			got, u2, err1 = parts.Next(got, in[u1:])
 			u1 += u2
 		}
-		if !errors.Is(err1, err) || whole.Body.Done() != parts.Body.Done() || err == nil && (u1 != used || whole.Bytes != parts.Bytes) {
+		if !errors.Is(err1, err) || whole.Body.Done() != parts.Body.Done() || (err == nil && (u1 != used || whole.Bytes != parts.Bytes)) {
 			t.Fatalf("body %q split at %d: error %v, %d bytes used, done %t; want %v, %d, %t as in one piece", in, n, err1, u1, parts.Body.Done(), err, used, whole.Body.Done())
 		}
 		if err != nil {
@@ -179,10 +180,10 @@ func FuzzLoad(f *testing.F) {
 			var r report
 			r.add(id, value)
 			l := r.load
-			if !l.Has && l.Pressure != 0 || float64(l.Pressure) > math.Ceil(maxPressure*65535) {
+			if (!l.Has && l.Pressure != 0) || float64(l.Pressure) > math.Ceil(maxPressure*65535) {
 				t.Fatalf("load report %q gives %+v, want a pressure of at most maxPressure, and 0 without Has", value, l)
 			}
-			if r.wait < 0 || r.wait > 0 && !wait {
+			if r.wait < 0 || (r.wait > 0 && !wait) {
 				t.Fatalf("load report %q gives a wait of %v, want 0, or a positive wait from the wait field", value, r.wait)
 			}
 		}
@@ -192,7 +193,7 @@ func FuzzLoad(f *testing.F) {
 func FuzzAddress(f *testing.F) {
 	f.Fuzz(func(t *testing.T, s string, rfc bool) {
 		a, ok := address(s, rfc)
-		if ok != a.IsValid() || ok && (a.Zone() != "" || a.Is4In6()) {
+		if ok != a.IsValid() || (ok && (a.Zone() != "" || a.Is4In6())) {
 			t.Fatalf("address(%q) = %v, %v; want ok only with a valid address that has no zone and is not IPv4-mapped", s, a, ok)
 		}
 		if ok && !rfc {

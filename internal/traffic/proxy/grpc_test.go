@@ -14,7 +14,7 @@ func TestGRPCTimeout(t *testing.T) {
 		"5n": 5, "99999999u": 99999999 * time.Microsecond, "100m": 100 * time.Millisecond, "2S": 2 * time.Second, "3M": 3 * time.Minute, "1H": time.Hour,
 		"": -1, "S": -1, "10": -1, "1s": -1, "-1S": -1, "123456789m": -1, "99999999H": -1,
 	} {
-		if got, ok := grpcTimeout(value); ok != (want >= 0) || ok && got != want {
+		if got, ok := grpcTimeout(value); ok != (want >= 0) || (ok && got != want) {
 			t.Errorf("grpcTimeout(%q) = %v, %v; want %v (negative means invalid)", value, got, ok, want)
 		}
 	}
@@ -35,7 +35,8 @@ func TestGRPCStatusIsEvidenceAboutTheNode(t *testing.T) {
 		for _, inTrailer := range []bool{false, true} {
 			s := newSite(t, core.MissingBalance)
 			s.begin("", "Content-Type: application/grpc", "TE: trailers")
-			head, body := lines("HTTP/1.1 200 OK", "Grpc-Status: "+code, "Content-Length: 0"), ""
+			head := lines("HTTP/1.1 200 OK", "Grpc-Status: "+code, "Content-Length: 0")
+			body := ""
 			if inTrailer {
 				head = lines("HTTP/1.1 200 OK", "Transfer-Encoding: chunked")
 				body = "0\r\nGrpc-Status: " + code + "\r\n\r\n"

@@ -48,7 +48,8 @@ func (x *Exchange) scheme() string {
 
 // editRequest applies the request header rules to the field lines in dst[start:].
 func (x *Exchange) editRequest(dst []byte, start int) []byte {
-	ofListener, ofRoute := x.listener.Settings.Headers.Request, x.Record.Route.Headers.Request
+	ofListener := x.listener.Settings.Headers.Request
+	ofRoute := x.Record.Route.Headers.Request
 	if ofListener == nil && ofRoute == nil {
 		return dst
 	}

@@ -129,7 +129,8 @@ func TestConfiguredRepliesHaveCorrectFraming(t *testing.T) {
 
 func TestCookieIsMadeOnceAndMakesTheResponsePrivate(t *testing.T) {
 	w := newWorld(t)
-	w.peer.TLS, w.snap.Listeners[0].FieldNames = true, []string{"cookie"}
+	w.peer.TLS = true
+	w.snap.Listeners[0].FieldNames = []string{"cookie"}
 	w.route().Keys, w.route().OnMissing = []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromCookie, Name: "lb"}}}}, core.MissingSetCookie
 	w.route().Headers.Response = w.rules("+Cache-Control", "public, s-maxage=9")
 	w.request(lines("GET / HTTP/1.1", "Host: h"))
@@ -183,7 +184,8 @@ func TestChangingARequestAllocatesNothing(t *testing.T) {
 	if budgettest.Delegate(t) {
 		return
 	}
-	w, buf := changingWorld(t), make([]byte, 0, 8192)
+	w := changingWorld(t)
+	buf := make([]byte, 0, 8192)
 	w.set().Logged, w.set().Restricted = true, true
 	w.route().Keys, w.route().OnMissing = []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromCookie, Name: "lb"}}}}, core.MissingSetCookie
 	closed := &core.Route{Reply: &core.Reply{Status: 403}}
@@ -197,7 +199,8 @@ func TestChangingARequestAllocatesNothing(t *testing.T) {
 // Compare with BenchmarkKeepAliveExchange.
 // The budget is 0.25 µs more. A 2 GHz Xeon misses it, with 0.33 to 0.37 µs.
 func BenchmarkChangedExchange(b *testing.B) {
-	w, buf := changingWorld(b), make([]byte, 0, 4096)
+	w := changingWorld(b)
+	buf := make([]byte, 0, 4096)
 	b.ReportAllocs()
 	for b.Loop() {
 		w.keepAlive(aRequest, aResponse, buf)

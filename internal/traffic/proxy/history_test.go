@@ -36,7 +36,8 @@ type journey struct {
 // travel drives a GET as the engine does, through at most three rests.
 func (s *site) travel(cookie string, nodes []behaviour) journey {
 	j := journey{dropped: map[core.NodeRef]int{}, met: map[behaviour]bool{}}
-	x, rests := &s.x, 0
+	x := &s.x
+	rests := 0
 	for r := s.begin(cookie); j.attempts < 50; r = s.choose() {
 		if r != core.NotRefused {
 			if !x.MayQueue(r) || rests == 3 {

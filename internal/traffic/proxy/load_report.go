@@ -237,7 +237,8 @@ func (r *base64Reader) next() byte {
 			return 0
 		}
 		r.text = r.text[1:]
-		r.acc, r.have = r.acc<<6|uint32(v), r.have+6
+		r.acc = r.acc<<6 | uint32(v)
+		r.have = r.have + 6
 	}
 	r.have -= 8
 	return byte(r.acc >> r.have)

@@ -51,9 +51,11 @@ func badBodyReply(reason h1.Reason) LocalReply {
 // AppendReply appends a local reply. If the client's connection cannot be reused, the engine must
 // set Close first.
 func (x *Exchange) AppendReply(dst []byte, r LocalReply, now mono.Time) []byte {
-	x.Record.Status, x.Record.Reason = r.Status, r.Code
+	x.Record.Status = r.Status
+	x.Record.Reason = r.Code
 	if r.Status == 0 {
-		x.Record.Reason, x.Record.Aborted = "client_gone", true
+		x.Record.Reason = "client_gone"
+		x.Record.Aborted = true
 		return dst
 	}
 	if x.Switched {
@@ -68,7 +70,8 @@ func (x *Exchange) AppendReply(dst []byte, r LocalReply, now mono.Time) []byte {
 	dst = x.appendVersion(dst)
 	dst = strconv.AppendInt(dst, int64(r.Status), 10)
 	dst = append(append(append(dst, ' '), reasonPhrase(r.Status)...), "\r\n"...)
-	start, form := len(dst), x.formOf(r)
+	start := len(dst)
+	form := x.formOf(r)
 	dst = x.appendReplyFields(appendDate(dst, x.unixNano(now)), r)
 	dst = x.appendContentFields(x.appendPersistence(dst), form)
 	dst = x.editResponse(dst, start, nil, "", form.caching(r.Status))
@@ -84,7 +87,7 @@ func (x *Exchange) AppendReply(dst []byte, r LocalReply, now mono.Time) []byte {
 	dst = x.appendBody(dst, r, form) // once for its length
 	n := int64(len(dst) - end)
 	dst = append(appendLength(dst[:end], n), "\r\n"...)
-	if x.flags.noBody || x.head != nil && x.head.Method == h1.HEAD {
+	if x.flags.noBody || (x.head != nil && x.head.Method == h1.HEAD) {
 		return dst
 	}
 	x.Record.BytesOut = n
@@ -228,7 +231,8 @@ func (x *Exchange) acceptedText() (html, plain bool) {
 		if strings.Contains(v, "json") {
 			return false, false
 		}
-		html, plain = html || strings.Contains(v, "text/html"), plain || strings.Contains(v, "text/plain")
+		html = html || strings.Contains(v, "text/html")
+		plain = plain || strings.Contains(v, "text/plain")
 	}
 	return html, plain
 }

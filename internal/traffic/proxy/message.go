@@ -51,7 +51,10 @@ func (x *Exchange) StartPeek(p *Peek) {
 	*p = Peek{frames: frameReader{mqtt: x.Record.Route.Reads(core.FromMQTT)}}
 }
 
-func (p *Peek) fail(reply LocalReply) { p.failed, p.reply = true, reply }
+func (p *Peek) fail(reply LocalReply) {
+	p.failed = true
+	p.reply = reply
+}
 
 // Unwrap decodes the new bytes in held and appends their payload to message. held is everything
 // that the client has sent after the head. Unwrap appends to out any response that the client needs

@@ -14,7 +14,8 @@ func FuzzFramesInEverySplit(f *testing.F) {
 	f.Add([]byte("\x01\x81abcdx\x89\x82abcdhi\x80\xfe\x00\x05abcdhello\x88\x80abcd"), uint8(0), false)
 	f.Add([]byte("\x82\x81\x00bcd\x10\x82\x80abcd\x82\xff\xff\x00\x00\x00\x00\x00\x00\x01abcdmore"), uint8(2), true)
 	f.Fuzz(func(t *testing.T, in []byte, step uint8, mqtt bool) {
-		whole, pieces := frameReader{mqtt: mqtt}, frameReader{mqtt: mqtt}
+		whole := frameReader{mqtt: mqtt}
+		pieces := frameReader{mqtt: mqtt}
 		wantMessage, wantOut, wantUsed := whole.read(nil, nil, in)
 		var message, out []byte
 		var used, n int
@@ -42,7 +43,8 @@ func TestKeySearchCostIsBounded(t *testing.T) {
 		size, piece int
 		want        bool
 	}{{4096, 1, true}, {core.MaxMessage, 256, true}, {5000, 1, false}} {
-		cost, ok := SearchCost(0), true
+		cost := SearchCost(0)
+		ok := true
 		for n := 0; n < c.size && ok; n += c.piece {
 			_, ok = cost.Add(n)
 		}

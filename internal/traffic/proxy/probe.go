@@ -10,7 +10,7 @@ const statusLineStart = "HTTP/1.1 "
 // AppendProbe appends a probe, at most once per exchange. It appends nothing inside a body that is
 // not chunked, or during authentication, because the node has yet to get the request.
 func (x *Exchange) AppendProbe(dst []byte) []byte {
-	if x.flags.probed || x.Switched || x.flags.authenticating && !x.Answered {
+	if x.flags.probed || x.Switched || (x.flags.authenticating && !x.Answered) {
 		return dst
 	}
 	x.flags.probed = true

@@ -44,7 +44,9 @@ func (p *Peer) ReadProxyHeader(set *core.ListenerSettings, text string, final bo
 	// If the sender has no source address to report, the socket's addresses apply
 	// (proxy-protocol.txt, 2.1 and 2.2).
 	if h.Src.IsValid() {
-		p.Addr, p.Port, p.To = h.Src.Addr(), h.Src.Port(), h.Dst
+		p.Addr = h.Src.Addr()
+		p.Port = h.Src.Port()
+		p.To = h.Dst
 	}
 	p.TLVs = strings.Clone(string(h.TLVs)) // must outlive the input buffer
 	return h.Size, Ready, LocalReply{}

@@ -337,7 +337,9 @@ func TestLoadReportsAreReadWithoutAllocating(t *testing.T) {
 	if budgettest.Delegate(t) {
 		return
 	}
-	text, json, bin := "TEXT cpu_utilization=0.9,mem_utilization=0.8", `JSON {"cpuUtilization":0.9,"namedMetrics":{"a":1}}`, message(1, 0.9)
+	text := "TEXT cpu_utilization=0.9,mem_utilization=0.8"
+	json := `JSON {"cpuUtilization":0.9,"namedMetrics":{"a":1}}`
+	bin := message(1, 0.9)
 	var r report
 	if n := testing.AllocsPerRun(100, func() {
 		r.add(h1.EndpointLoadMetrics, text)

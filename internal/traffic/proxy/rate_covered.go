@@ -36,7 +36,9 @@ func (x *Exchange) limitCovered(s *core.Snapshot, covering []*core.Route, now mo
 	if x.Rates == nil || x.Rates.Limiter == nil {
 		return LocalReply{}, true
 	}
-	limiter, clock, client := x.Rates.Limiter, *x.Rates.Now, rate.Client(x.Request.Client)
+	limiter := x.Rates.Limiter
+	clock := *x.Rates.Now
+	client := rate.Client(x.Request.Client)
 	var wait time.Duration
 	taken := 0
 	for _, rt := range covering {

@@ -21,7 +21,8 @@ func perMinute(n int, byKey bool) core.Rate {
 // limit sets the rate limits of the world's route, and makes the query parameter org its key.
 func (w *world) limit(rates ...core.Rate) *core.Route {
 	rt := w.snap.Listeners[0].Routes[0]
-	rt.Rates, rt.Keys = rates, []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromQuery, Name: "org"}}}}
+	rt.Rates = rates
+	rt.Keys = []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromQuery, Name: "org"}}}}
 	rate.Compile([]*core.Route{rt})
 	w.x.Rates = &Rates{Limiter: rate.New([2]uint64{1, 0x9e3779b97f4a7c15}), Now: new(mono.Time)}
 	w.x.Rates.Limiter.Enable()
@@ -68,7 +69,8 @@ func TestRequestWithoutAKeyCountsByClient(t *testing.T) {
 func TestRateComesAfterAllowAndBeforeRespond(t *testing.T) {
 	w := newWorld(t)
 	rt := w.limit(perMinute(1, false))
-	rt.Allow, rt.Reply = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, &core.Reply{Status: 204}
+	rt.Allow = []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}
+	rt.Reply = &core.Reply{Status: 204}
 	if got, want := w.statuses("192.0.2.1 /", "192.0.2.1 /", "10.0.0.1 /", "10.0.0.1 /"), "[403 403 204 429]"; got != want {
 		t.Errorf("statuses of two denied and two allowed requests = %s, want %s", got, want)
 	}
@@ -111,7 +113,7 @@ func TestConnectionIsCountedOnceWhileItsKeyArrives(t *testing.T) {
 	for i, want := range []string{"", "", "too_many_requests"} {
 		for _, first := range []string{"", "ab", "abcd"} {
 			result, reply := x.Accept(w.snap, &w.peer, first, false, noon, noon)
-			if complete := len(first) == 4; complete == (result == NeedMore) || complete && reply.Code != want {
+			if complete := len(first) == 4; complete == (result == NeedMore) || (complete && reply.Code != want) {
 				t.Errorf("connection %d: Accept(%q) = %v, %+v; want NeedMore before 4 bytes, then the reply code %q", i, first, result, reply, want)
 			}
 			x.Reset()
@@ -148,7 +150,8 @@ func TestRateLimitsAllocateNothing(t *testing.T) {
 	}
 	w := newWorld(t)
 	w.limit(perMinute(1000, false), perMinute(50, true))
-	text, out := lines("GET /?org=acme HTTP/1.1", "Host: h"), make([]byte, 0, 1024)
+	text := lines("GET /?org=acme HTTP/1.1", "Host: h")
+	out := make([]byte, 0, 1024)
 	w.accept(text)
 	const runs = 100
 	refused := 0

@@ -17,7 +17,7 @@ func (x *Exchange) redirect() LocalReply {
 
 // cameByHTTPS reports whether the client used TLS, either to this balancer or to a trusted proxy.
 func (x *Exchange) cameByHTTPS() bool {
-	return x.peer.TLS || x.flags.trusted && x.originalScheme() == "https"
+	return x.peer.TLS || (x.flags.trusted && x.originalScheme() == "https")
 }
 
 func (x *Exchange) appendLocation(dst []byte) []byte {

@@ -80,7 +80,10 @@ func (r *Tunnel) SetKey(key string) {
 	if value == key {
 		value = ""
 	}
-	rest, hostLen := r.packedStrings[r.valueEnd:], r.hostEnd-uint32(r.valueEnd)
-	r.packedStrings, r.keyEnd, r.valueEnd = key+value+rest, uint16(len(key)), uint16(len(key)+len(value))
+	rest := r.packedStrings[r.valueEnd:]
+	hostLen := r.hostEnd - uint32(r.valueEnd)
+	r.packedStrings = key + value + rest
+	r.keyEnd = uint16(len(key))
+	r.valueEnd = uint16(len(key) + len(value))
 	r.hostEnd = uint32(r.valueEnd) + hostLen
 }

@@ -34,7 +34,9 @@ func TestSetKeyKeepsTheValueAndTheRecord(t *testing.T) {
 }
 
 func TestKeyRuleFindsItsFileAfterAReload(t *testing.T) {
-	file, other, url := &core.Lookup{File: "a.csv"}, &core.Lookup{File: "b.csv"}, &core.Lookup{URL: "http://registry.test/"}
+	file := &core.Lookup{File: "a.csv"}
+	other := &core.Lookup{File: "b.csv"}
+	url := &core.Lookup{URL: "http://registry.test/"}
 	route := func(host, key string, lookup *core.Lookup) *core.Route {
 		return &core.Route{Match: core.Match{Hosts: strings.Fields(host)}, Keys: []core.KeyProgram{{Text: key, Lookup: lookup}}}
 	}

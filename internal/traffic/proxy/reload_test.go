@@ -83,7 +83,8 @@ func TestRemovedTriedNodeMatchesNoNodeInNewRoster(t *testing.T) {
 func TestStaleConnectionIsStillRetriedAfterRefresh(t *testing.T) {
 	w := newWorld(t)
 	w.request(lines("GET / HTTP/1.1", "Host: h"))
-	w.x.Reused, w.x.Sent = true, true
+	w.x.Reused = true
+	w.x.Sent = true
 	if step := w.x.End(core.StageHead, core.FaultReset, nil, noon); step != core.StepRetry {
 		t.Fatalf("End after a stale connection = %v, want StepRetry", step)
 	}
@@ -183,7 +184,8 @@ func TestNodeStreamResetCountsAsResponse(t *testing.T) {
 	} {
 		w := newWorld(t)
 		w.request(lines("GET / HTTP/1.1", "Host: h"))
-		w.x.Sent, w.x.ResetStatus = true, c.status
+		w.x.Sent = true
+		w.x.ResetStatus = c.status
 		step := w.x.End(core.StageHead, core.FaultReset, nil, noon)
 		l := w.snap.Pools[0].Nodes[0].Live
 		if step != c.step || l.Requests.Load() != 1 || l.Broken.Load() != c.broken || l.Errors.Load() != c.errors {
@@ -209,7 +211,8 @@ func TestStreamingResponseRetainsNoTable(t *testing.T) {
 
 func TestLongResponseDoesNotKeepTheRoutesOfItsListener(t *testing.T) {
 	w := newWorld(t)
-	l, other := &w.snap.Listeners[0], &core.Route{Name: "other"}
+	l := &w.snap.Listeners[0]
+	other := &core.Route{Name: "other"}
 	l.Routes = append(l.Routes, other)
 	l.WithoutRoutes = &core.ListenerView{Name: l.Name, Settings: l.Settings}
 	kept := weak.Make(other)

@@ -19,7 +19,8 @@ func (x *Exchange) AppendRequest(dst []byte) []byte {
 	if x.InSubrequest() {
 		return x.appendSubrequest(dst)
 	}
-	h, t := x.head, x.text
+	h := x.head
+	t := x.text
 	dst = append(dst, x.Request.Method...)
 	dst = append(dst, ' ')
 	dst = x.appendTarget(dst)
@@ -30,7 +31,8 @@ func (x *Exchange) AppendRequest(dst []byte) []byte {
 		// client would send.
 		dst = h1.AppendField(dst, "Host", hostOf(x.Request.Host, x.Attempt.Addr))
 	}
-	lines, skip := h1.Lines{Text: t}, x.notForwarded()
+	lines := h1.Lines{Text: t}
+	skip := x.notForwarded()
 	for i := range h.Fields {
 		switch f := &h.Fields[i]; {
 		case skip.Has(f.ID):
@@ -63,7 +65,8 @@ func (x *Exchange) AppendRequest(dst []byte) []byte {
 
 // appendTarget appends the request target in origin form, or "*" (RFC 9112, 3.2.1 and 3.2.4).
 func (x *Exchange) appendTarget(dst []byte) []byte {
-	h, origin := x.head, x.head.Origin.In(x.text)
+	h := x.head
+	origin := x.head.Origin.In(x.text)
 	switch {
 	case h.Form == h1.AsteriskForm, h.Form == h1.AbsoluteForm && origin == "" && h.Method == h1.OPTIONS:
 		return append(dst, '*')
@@ -178,7 +181,8 @@ func appendLength(dst []byte, n int64) []byte {
 // appendUpgrade appends the protocols that the client requested and the listener allows.
 func (x *Exchange) appendUpgrade(dst []byte) []byte {
 	dst = append(dst, "Upgrade: "...)
-	list, sep := x.head.Upgrade.In(x.text), ""
+	list := x.head.Upgrade.In(x.text)
+	sep := ""
 	for list != "" {
 		var token string
 		token, list = cutList(list)

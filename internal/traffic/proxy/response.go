@@ -37,7 +37,8 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now mono.Time) Action
 	if h.Status < 200 && h.Status != 101 {
 		return x.interim(h)
 	}
-	x.headAt, x.status = now, h.Status
+	x.headAt = now
+	x.status = h.Status
 	x.noteLocalResponse(now)
 	x.ResBody = Flow{Body: h1.ResponseBody(h, x.method), response: x, metadata: x.GRPC()}
 	x.ResBody.Chunked = x.ResBody.Body.Framing == h1.ByChunks && x.head.Minor > 0
@@ -123,7 +124,8 @@ func (x *Exchange) retryBusy(h *h1.Head, text string, now mono.Time) bool {
 // dropSnapshot releases the pool's table and the listener's other routes once no further attempt is
 // possible. A response may last for days, and would otherwise keep them in memory.
 func (x *Exchange) dropSnapshot() {
-	x.pool.ID, x.pool.Live = x.Pool.ID, x.Pool.Live
+	x.pool.ID = x.Pool.ID
+	x.pool.Live = x.Pool.Live
 	x.Pool = &x.pool
 	x.listener = cmp.Or(x.listener.WithoutRoutes, x.listener)
 }
@@ -131,7 +133,8 @@ func (x *Exchange) dropSnapshot() {
 // Shrink releases the key scratch buffer once the response is being forwarded. The next request has
 // to allocate it again.
 func (x *Exchange) Shrink() {
-	value, key := x.value(), x.Record.Key
+	value := x.value()
+	key := x.Record.Key
 	if bytes.Equal(value, key) {
 		value = nil // one copy serves as both
 	}
@@ -146,7 +149,7 @@ func (x *Exchange) Shrink() {
 // unframed reports whether the response body is sent to the client close-delimited.
 func (x *Exchange) unframed() bool {
 	f := x.ResBody.Body.Framing
-	return f == h1.ByClose || f == h1.ByChunks && !x.ResBody.Chunked
+	return f == h1.ByClose || (f == h1.ByChunks && !x.ResBody.Chunked)
 }
 
 // Unframed reports whether a close-delimited response is being sent to the client. If such a
@@ -278,7 +281,8 @@ func (x *Exchange) appendStatus(dst []byte, h *h1.Head, text string) []byte {
 
 // appendFields appends the fields that are forwarded to the client unchanged.
 func (x *Exchange) appendFields(dst []byte, h *h1.Head, text string) []byte {
-	lines, skip := h1.Lines{Text: text}, hopByHop|1<<h1.ProxyAuthenticate|loadFields
+	lines := h1.Lines{Text: text}
+	skip := hopByHop | 1<<h1.ProxyAuthenticate | loadFields
 	if x.InSubrequest() { // the service gets Proxy-Authorization, so it may request it
 		skip &^= 1 << h1.ProxyAuthenticate
 	}
@@ -312,7 +316,8 @@ func (x *Exchange) End(stage core.Stage, fault core.Fault, cause error, now mono
 	if x.InSubrequest() && x.cutShort(now) {
 		x.Excused = true
 	}
-	x.fault, x.Record.Fault = fault, fault
+	x.fault = fault
+	x.Record.Fault = fault
 	switch {
 	case !x.Attempt.Ended:
 		x.end(stage, fault, now)
@@ -348,7 +353,8 @@ func (x *Exchange) end(stage core.Stage, fault core.Fault, now mono.Time) core.S
 		}
 	}
 	x.Record.CallFailed = o.CallFailed
-	x.Record.NodeNanos, x.Record.Wait = o.Nanos, int64(x.report.wait)
+	x.Record.NodeNanos = o.Nanos
+	x.Record.Wait = int64(x.report.wait)
 	if x.traced {
 		x.endAttemptSpan(fault, now)
 	}
@@ -437,7 +443,8 @@ func NodeIdle(h *h1.Head, text string) time.Duration {
 		if f.ID != h1.KeepAlive {
 			continue
 		}
-		list, param := f.Value.In(text), ""
+		list := f.Value.In(text)
+		param := ""
 		for list != "" {
 			param, list = cutList(list)
 			if name, v, _ := strings.Cut(param, "="); equalFold(trim(name), "timeout") {

@@ -39,7 +39,8 @@ func withAllow(rt *core.Route) *core.Route {
 }
 
 func withRespond(rt *core.Route) *core.Route {
-	rt.PoolID, rt.Reply = "", &core.Reply{Status: 410}
+	rt.PoolID = ""
+	rt.Reply = &core.Reply{Status: 410}
 	return rt
 }
 
@@ -89,11 +90,15 @@ func TestAllowRateAndRespondCoverTheSameSpellings(t *testing.T) {
 	pieces := []string{"/", "/", "/a", "/a", "/b", "/x", "/A", "/%61", ".", "/..", "/.", "%2F", "%252F", `\`, ";p", "%3B", "%3F", "%20", "/%252e%252e"}
 	const seed = 1
 	rnd := rand.New(rand.NewPCG(seed, 0))
-	allow, respond, limit := worldWith(t), worldWith(t), worldWith(t)
-	covered, rewritten := 0, 0
+	allow := worldWith(t)
+	respond := worldWith(t)
+	limit := worldWith(t)
+	covered := 0
+	rewritten := 0
 	for round := range 200 {
 		pattern, neighbor := patterns[rnd.IntN(len(patterns))], neighbors[rnd.IntN(len(neighbors))]
-		isRestricted, neighborFirst := regexp.MustCompile(pattern[1]), rnd.IntN(2) == 0
+		isRestricted := regexp.MustCompile(pattern[1])
+		neighborFirst := rnd.IntN(2) == 0
 		install := func(w *world, restricted *core.Route) {
 			routes := []*core.Route{restricted, newRoute(t, neighbor[0], neighbor[1])}
 			if neighborFirst {

@@ -45,7 +45,7 @@ func (x *Exchange) endAtNode(o *core.Outcome, now mono.Time) core.Step {
 	}
 	x.fanOut.next = x.Attempt.Node + 1
 	x.fanOut.sent++
-	if o.Fault != core.NoFault || o.Status/100 != 2 && o.Status != 404 {
+	if o.Fault != core.NoFault || (o.Status/100 != 2 && o.Status != 404) {
 		x.fanOut.failed++
 		x.Record.Cause = fmt.Sprintf("node %s: status %d", x.Attempt.ID, o.Status)
 		if o.Fault != core.NoFault {

@@ -38,7 +38,7 @@ func TestSharedCookieKeepsItsValue(t *testing.T) {
 		node, first := s.visit(cookie)
 		s.setNode(node, core.AdminUp, core.Unhealthy)
 		moved, second := s.visit(cookie)
-		if moved == node || first != "" && first != cookie || second != cookie {
+		if moved == node || (first != "" && first != cookie) || second != cookie {
 			t.Fatalf("foreign %t: nodes %d and %d set the cookies %q and %q, want two nodes and no new value", foreign, node, moved, first, second)
 		}
 		s.setNode(node, core.AdminUp, core.Healthy)
@@ -116,7 +116,9 @@ func TestPoolCookieCarriesAFailoverToAnotherBalancer(t *testing.T) {
 		s.pool.Settings.PoolCookie = 0x1234abcd
 		return s
 	}
-	first, second, third := balancer(), balancer(), balancer()
+	first := balancer()
+	second := balancer()
+	third := balancer()
 	failed, shared := first.visit("")
 	second.wantVisit(shared, failed)
 	first.setNode(failed, core.AdminUp, core.Unhealthy)

@@ -21,7 +21,8 @@ func (x *Exchange) useSharedCookie() {
 	if !named {
 		return
 	}
-	p, now := x.Pool, x.Record.Start
+	p := x.Pool
+	now := x.Record.Start
 	timeOfDay := x.unixNano(now)
 	last := choices.Choice{Node: core.NoNode}
 	if m, ok := choices.Of(p); ok {
@@ -31,7 +32,8 @@ func (x *Exchange) useSharedCookie() {
 	x.Key.Cookie = x.Key.Cookie && !last.Found && slices.ContainsFunc(p.Nodes, func(n core.NodeView) bool { return n.Tag == tag })
 
 	// The value cannot record a renewal, so the first request in each half of its lifetime renews it.
-	rt, age := x.Record.Route, sticky.Age(x.Key.Bytes, timeOfDay)
+	rt := x.Record.Route
+	age := sticky.Age(x.Key.Bytes, timeOfDay)
 	if half := rt.Cookie.MaxAge / 2; half > 0 && !x.Switched {
 		x.flags.setsCookie = age >= half && (!last.Found || age/half != sticky.Age(x.Key.Bytes, timeOfDay-int64(last.Age))/half)
 	}

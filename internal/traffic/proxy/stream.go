@@ -16,7 +16,7 @@ import (
 // as a download.
 func (x *Exchange) FollowStream(h *h1.Head, text string) redirect.StreamKind {
 	body := &x.ResBody
-	if framing := body.Body.Framing; h.Status != 200 || framing != h1.ByChunks && framing != h1.ByClose || x.DeclaredLength > 0 {
+	if framing := body.Body.Framing; h.Status != 200 || (framing != h1.ByChunks && framing != h1.ByClose) || x.DeclaredLength > 0 {
 		return redirect.NoStream
 	}
 	mediaType, _, _ := strings.Cut(fieldValue(h, text, "content-type"), ";")

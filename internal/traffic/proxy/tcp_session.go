@@ -34,14 +34,15 @@ const MaxPeek = max(sniff.MaxHello, core.MaxFirst, core.MaxMessage)
 func (x *TCPSession) Accept(s *core.Snapshot, p *Peer, first string, final bool, start, now mono.Time) (PeekResult, LocalReply) {
 	x.reset(s, p, start)
 	r := &x.Request
-	r.First, r.Client = first, p.Addr
+	r.First = first
+	r.Client = p.Addr
 	if x.listener.NeedsSNI && !p.TLS {
 		var h sniff.Hello
 		v := sniff.ClientHello(first, &h)
 		switch {
 		case v == sniff.More && !final:
 			return NeedMore, LocalReply{}
-		case v == sniff.Malformed || v == sniff.More && first != "":
+		case v == sniff.Malformed || (v == sniff.More && first != ""):
 			return Reject, LocalReply{400, "tls_hello_invalid", "the connection begins as TLS, but its ClientHello is invalid"}
 		}
 		r.SNI = h.SNI
@@ -87,7 +88,8 @@ func (x *TCPSession) RejectOverLimit(s *core.Snapshot, p *Peer, start mono.Time)
 }
 
 func (x *TCPSession) reset(s *core.Snapshot, p *Peer, start mono.Time) {
-	scratch, offset := x.scratch, x.Record.Offset
+	scratch := x.scratch
+	offset := x.Record.Offset
 	*x = TCPSession{attempts{Rates: x.Rates}}
 	x.Record.Offset = offset
 	x.begin(scratch, s, p, start)
@@ -131,7 +133,8 @@ func (x *TCPSession) End(stage core.Stage, fault core.Fault, cause error, now mo
 		x.Record.Cause = cause.Error()
 		x.reportDialError(fault, cause)
 	}
-	x.fault, x.Record.Fault = fault, fault
+	x.fault = fault
+	x.Record.Fault = fault
 	o := core.Outcome{Stage: stage, Fault: fault, Sent: x.Sent, Nanos: int64(now.Sub(x.began)), Client: x.Record.Client}
 	if fault == core.NoFault {
 		pick.Accepted(x.Pool, &x.Attempt, &x.tried, now)
@@ -144,7 +147,9 @@ func (x *TCPSession) End(stage core.Stage, fault core.Fault, cause error, now mo
 // into the client's bytes. The reply is not sent, because the client's protocol is unknown.
 func (x *TCPSession) Finish(why LocalReply, now mono.Time) *core.Record {
 	r := &x.Record
-	r.Reason, r.Aborted, r.Nanos = why.Code, true, int64(now.Sub(r.Start))
+	r.Reason = why.Code
+	r.Aborted = true
+	r.Nanos = int64(now.Sub(r.Start))
 	if why.Status == 0 {
 		r.Reason = "client_gone"
 	}

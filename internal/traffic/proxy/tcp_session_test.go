@@ -79,7 +79,7 @@ func TestTCPSessionWaitsOnlyForBytesItsRouteNeeds(t *testing.T) {
 			} else if c.code != "" {
 				want = Reject
 			}
-			if o != want || o == Reject && r.Code != c.code || o == Ready && string(x.Key.Bytes) != c.key {
+			if o != want || (o == Reject && r.Code != c.code) || (o == Ready && string(x.Key.Bytes) != c.key) {
 				t.Fatalf("host %q, keys %v: Accept of %d bytes of %q = %v, %+v, key %q; want %v (finally code %q, key %q)", c.host, c.keys, n, c.first, o, r, x.Key.Bytes, want, c.code, c.key)
 			}
 			if o == NeedMore && n >= MaxPeek {
@@ -91,7 +91,8 @@ func TestTCPSessionWaitsOnlyForBytesItsRouteNeeds(t *testing.T) {
 		}
 	}
 	w := newWorld(t).raw("", "sni")
-	w.peer.TLS, w.peer.SNI = true, "b.example"
+	w.peer.TLS = true
+	w.peer.SNI = "b.example"
 	if x := w.stream(""); string(x.Key.Bytes) != "b.example" || x.Record.Host != "b.example" {
 		t.Errorf("with terminated TLS: key %q, Record.Host %q; want b.example for both", x.Key.Bytes, x.Record.Host)
 	}
@@ -123,7 +124,7 @@ func TestTCPSessionIsRetriedOnlyIfNothingWasSent(t *testing.T) {
 			t.Errorf("End for %+v = %v, want %v", c, got, c.want)
 		}
 		live := w.snap.Pools[0].Nodes[0].Live
-		if live.InFlight.Load() != 0 || c.fault == core.NoFault && (live.Requests.Load() != 1 || live.Nanos.Load() != 5 || live.Broken.Load() != 0) {
+		if live.InFlight.Load() != 0 || (c.fault == core.NoFault && (live.Requests.Load() != 1 || live.Nanos.Load() != 5 || live.Broken.Load() != 0)) {
 			t.Errorf("%+v: node has InFlight %d, Requests %d, Nanos %d, Broken %d; want 0 in flight and, without a fault, 1, 5, 0", c, live.InFlight.Load(), live.Requests.Load(), live.Nanos.Load(), live.Broken.Load())
 		}
 		if c.want == core.StepFail {
@@ -149,7 +150,9 @@ func TestTunnelIsSmallAndKeepsTCPSessionRecord(t *testing.T) {
 	x.End(core.StageDone, core.NoFault, nil, noon+3_000)
 	x.Record.Left = core.LeftNode{Node: "n0", Status: 522, Fault: core.FaultReset} // the low byte of 522 is a line break
 	want := x.Record
-	want.BytesIn, want.BytesOut, want.Nanos = 10, 20, 50_000
+	want.BytesIn = 10
+	want.BytesOut = 20
+	want.Nanos = 50_000
 	var relay Tunnel
 	x.StartTunnel(&relay)
 	live := relay.Live
@@ -173,7 +176,8 @@ func TestATunnelOfAnUpgradeHasTheRecordOfItsExchange(t *testing.T) {
 	var relay Tunnel
 	w.x.StartTunnel(&relay)
 	want := *w.x.Finish(noon + 50_000)
-	want.BytesIn, want.BytesOut = 10, 20
+	want.BytesIn = 10
+	want.BytesOut = 20
 	var got core.Record
 	relay.Finish(&got, 10, 20, noon+50_000)
 	if !reflect.DeepEqual(got, want) || !got.Upgraded || got.Status != 101 || got.Method != "GET" || got.Target != "/chat" {
@@ -209,7 +213,8 @@ func TestPROXYHeaderParsingIgnoresInputSplits(t *testing.T) {
 	trusted := &core.ListenerSettings{ProxyProtocol: true, Trust: []netip.Prefix{netip.MustParsePrefix("192.0.2.0/24")}}
 	from := Peer{Addr: netip.MustParseAddr("192.0.2.7"), Port: 99}
 	reported := Peer{Addr: in.Src.Addr(), Port: 4242, To: in.Dst, TLVs: string(in.TLVs)}
-	v1, v2 := reported, reported
+	v1 := reported
+	v2 := reported
 	v1.TLVs = ""
 	for _, c := range []struct {
 		set  *core.ListenerSettings
@@ -239,7 +244,7 @@ func TestPROXYHeaderParsingIgnoresInputSplits(t *testing.T) {
 					t.Fatalf("ReadProxyHeader of %d bytes of %q at EOF = %v, %+v; want Reject with proxy_invalid", n, c.b, o, r)
 				}
 			case o == Reject && r.Code == c.code && c.code != "":
-			case o != Ready || c.code != "" || p != c.want || c.set.ProxyProtocol && used != len(c.b):
+			case o != Ready || c.code != "" || p != c.want || (c.set.ProxyProtocol && used != len(c.b)):
 				t.Fatalf("ReadProxyHeader of %d bytes of %q = %d, %v, %+v with peer %+v; want reply code %q, or the whole header used and peer %+v", n, c.b, used, o, r, p, c.code, c.want)
 			}
 		}
@@ -265,7 +270,11 @@ func TestNodeReceivesClientTLSDetails(t *testing.T) {
 	if _, ssl := h.TLVs.Find(proxyproto.TypeSSL); name != "a.example" || ssl || h.Src.String() != "192.0.2.7:4242" || h.Dst != local {
 		t.Errorf("PROXY header with TLS passthrough = %+v, want authority a.example, no SSL TLV, and 192.0.2.7:4242 to %v", h, local)
 	}
-	w.peer.TLS, w.peer.SNI, w.peer.ALPN, w.peer.Version, w.peer.Cert = true, "b.example", "mqtt", 0x0304, &core.CertNames{CommonName: "device-7"}
+	w.peer.TLS = true
+	w.peer.SNI = "b.example"
+	w.peer.ALPN = "mqtt"
+	w.peer.Version = 0x0304
+	w.peer.Cert = &core.CertNames{CommonName: "device-7"}
 	w.peer.To = netip.MustParseAddrPort("198.51.100.1:8883")
 	h = headerFor("")
 	name, _ = h.TLVs.Find(proxyproto.TypeAuthority)

@@ -82,14 +82,17 @@ func (x *Exchange) attemptSpan() *core.AttemptSpan {
 }
 
 func (x *Exchange) beginAttemptSpan(now mono.Time) {
-	a, span := &x.Attempt, x.attemptSpan()
+	a := &x.Attempt
+	span := x.attemptSpan()
 	*span = core.AttemptSpan{Span: span.Span, Node: a.ID, Addr: a.Addr, Why: a.Why, Start: now}
 	x.Trace.Key = a.Key
 }
 
 func (x *Exchange) endAttemptSpan(fault core.Fault, now mono.Time) {
 	span := x.attemptSpan()
-	span.End, span.Status, span.Fault = now, x.status, fault
+	span.End = now
+	span.Status = x.status
+	span.Fault = fault
 	if x.status != 0 { // otherwise ResBody may belong to an earlier attempt
 		span.GRPC = x.ResBody.status
 	}
@@ -114,7 +117,7 @@ func parseTraceparent(s string) (p traceparent, ok bool) {
 	var version, flags [1]byte
 	ok = len(s) >= length && s[2] == '-' && s[35] == '-' && s[52] == '-' &&
 		lowerHex(version[:], s) && lowerHex(p.trace[:], s[3:]) && lowerHex(p.span[:], s[36:]) && lowerHex(flags[:], s[53:]) &&
-		version[0] != 0xff && (len(s) == length || version[0] > 0 && s[length] == '-') &&
+		version[0] != 0xff && (len(s) == length || (version[0] > 0 && s[length] == '-')) &&
 		p.trace != core.TraceID{} && p.span != core.SpanID{}
 	p.flags = flags[0]
 	return p, ok

@@ -67,7 +67,9 @@ func TestTraceHeadersSentToNode(t *testing.T) {
 
 func TestConfiguredShareOfRequestsIsSampled(t *testing.T) {
 	const requests, share = 20_000, 0.1
-	w, random, n := newWorld(t), rand.New(rand.NewPCG(1, 2)), 0
+	w := newWorld(t)
+	random := rand.New(rand.NewPCG(1, 2))
+	n := 0
 	w.set().Trace, w.set().TraceSample = true, share
 	for range requests {
 		n += len(w.traced(random.Uint64))
@@ -82,7 +84,8 @@ func TestASampledExchangeAllocatesNothing(t *testing.T) {
 	if budgettest.Delegate(t) {
 		return
 	}
-	w, random := newWorld(t), rand.New(rand.NewPCG(1, 2))
+	w := newWorld(t)
+	random := rand.New(rand.NewPCG(1, 2))
 	w.set().Trace, w.set().TraceSample = true, 1
 	parse(t, h1.Request, aRequest, &w.req)
 	buf := make([]byte, 0, 4096)
@@ -131,7 +134,9 @@ func TestGRPCStatusIsRecordedInTrace(t *testing.T) {
 		w.set().Trace, w.set().TraceSample = true, 1
 		w.traced(func() uint64 { return 7 }, "TE: trailers", "Content-Type: application/grpc")
 		w.respond(c.head)
-		flow, body, buf := w.x.ResBody, []byte(c.body), make([]byte, 0, 256)
+		flow := w.x.ResBody
+		body := []byte(c.body)
+		buf := make([]byte, 0, 256)
 		allocs := testing.AllocsPerRun(10, func() {
 			w.x.ResBody = flow
 			w.x.ResBody.Next(buf, body)

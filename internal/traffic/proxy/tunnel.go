@@ -87,28 +87,35 @@ func (x *attempts) startTunnel(to *Tunnel) {
 		port: r.ClientPort, listener: r.Listener, status: r.Status, why: r.Why, tries: r.Tries,
 		flags: tunnelSpilled.when(r.Spilled) | tunnelPanic.when(r.Panic)}
 	if r.Client.IsValid() {
-		to.client, to.flags = r.Client.As16(), to.flags|tunnelAddressed
+		to.client = r.Client.As16()
+		to.flags = to.flags | tunnelAddressed
 	}
 	var trace []byte
 	if r.TraceID != (core.TraceID{}) {
-		trace, to.flags = r.TraceID[:], to.flags|tunnelTraced
+		trace = r.TraceID[:]
+		to.flags = to.flags | tunnelTraced
 	}
 	forLog := ""
 	if x.listener.Settings.Logged && r.Method != "" {
-		forLog, to.flags = packForLog(r), to.flags|tunnelLogged
+		forLog = packForLog(r)
+		to.flags = to.flags | tunnelLogged
 	}
 	if r.Left.Node != "" {
 		forLog += packLeft(r.Left)
 		to.flags |= tunnelRetried
 	}
 	via := r.Via[:min(len(r.Via), math.MaxUint8)]
-	method, value := r.Method[:min(len(r.Method), math.MaxUint8)], x.value()
+	method := r.Method[:min(len(r.Method), math.MaxUint8)]
+	value := x.value()
 	if bytes.Equal(value, r.Key) {
 		value = nil
 	}
 	to.packedStrings = string(r.Key) + string(value) + r.Host + method + r.Target + string(via) + string(trace) + forLog
-	to.methodLen, to.viaLen, to.program = uint8(len(method)), uint8(len(via)), x.program
-	to.keyEnd, to.valueEnd = uint16(len(r.Key)), uint16(len(r.Key)+len(value))
+	to.methodLen = uint8(len(method))
+	to.viaLen = uint8(len(via))
+	to.program = x.program
+	to.keyEnd = uint16(len(r.Key))
+	to.valueEnd = uint16(len(r.Key) + len(value))
 	to.hostEnd = uint32(to.valueEnd) + uint32(len(r.Host))
 	to.Live.Conns.Add(1)
 }
@@ -170,7 +177,10 @@ func (r *Tunnel) Finish(rec *core.Record, in, out int64, now mono.Time) {
 	}
 	var id, agent, referer, user string
 	if r.flags.has(tunnelLogged) {
-		user, referer, agent, id = r.cutLine(), r.cutLine(), r.cutLine(), r.cutLine()
+		user = r.cutLine()
+		referer = r.cutLine()
+		agent = r.cutLine()
+		id = r.cutLine()
 	}
 	var trace core.TraceID
 	if r.flags.has(tunnelTraced) {
@@ -179,7 +189,8 @@ func (r *Tunnel) Finish(rec *core.Record, in, out int64, now mono.Time) {
 		r.packedStrings = r.packedStrings[:end]
 	}
 	methodEnd := r.hostEnd + uint32(r.methodLen)
-	target, upgraded := len(r.packedStrings)-int(r.viaLen), r.methodLen > 0 // a raw connection has no method
+	target := len(r.packedStrings) - int(r.viaLen)
+	upgraded := r.methodLen > 0 // a raw connection has no method
 	*rec = core.Record{Start: r.start, Listener: r.listener, Route: r.route, Pool: r.route.PoolID,
 		Node: r.node, Via: core.MemberID(r.packedStrings[target:]), Why: r.why, Tries: r.tries, Left: left, Upgraded: upgraded,
 		Spilled: r.flags.has(tunnelSpilled), Panic: r.flags.has(tunnelPanic), TraceID: trace,

@@ -46,7 +46,9 @@ func (x *Exchange) OpensWebSocket() bool {
 
 // AppendSwitch appends this balancer's own 101 response to a WebSocket upgrade, and sets Switched.
 func (x *Exchange) AppendSwitch(dst []byte, now mono.Time) []byte {
-	x.Switched, x.Close, x.Subprotocol = true, true, x.chooseSubprotocol()
+	x.Subprotocol = x.chooseSubprotocol()
+	x.Switched = true
+	x.Close = true
 	var salted [keySize + len(acceptSalt)]byte
 	copy(salted[:], fieldValue(x.head, x.text, keyField))
 	copy(salted[keySize:], acceptSalt)
@@ -64,7 +66,8 @@ func (x *Exchange) AppendSwitch(dst []byte, now mono.Time) []byte {
 // chooseSubprotocol returns the first offered subprotocol whose name suggests the format that the
 // route reads, such as mqttv3.1 or wamp.2.json. If there is none, it returns the first one offered.
 func (x *Exchange) chooseSubprotocol() (first string) {
-	readsMQTT, readsJSON := x.Record.Route.Reads(core.FromMQTT), x.Record.Route.Reads(core.FromJSON)
+	readsMQTT := x.Record.Route.Reads(core.FromMQTT)
+	readsJSON := x.Record.Route.Reads(core.FromJSON)
 	for i := range x.head.Fields {
 		f := &x.head.Fields[i]
 		if !equalFold(f.Name.In(x.text), protocolField) {
@@ -72,7 +75,7 @@ func (x *Exchange) chooseSubprotocol() (first string) {
 		}
 		for name, list := "", f.Value.In(x.text); list != ""; {
 			name, list = cutList(list)
-			if readsMQTT && hasPrefixOrSuffix(name, "mqtt") || readsJSON && hasPrefixOrSuffix(name, "json") {
+			if (readsMQTT && hasPrefixOrSuffix(name, "mqtt")) || (readsJSON && hasPrefixOrSuffix(name, "json")) {
 				return name
 			}
 			if first == "" {
@@ -90,7 +93,7 @@ func hasPrefixOrSuffix(name, word string) bool {
 // isRuledOutField reports whether a field must not be forwarded because it offers options that our
 // own 101 has ruled out.
 func (x *Exchange) isRuledOutField(name string) bool {
-	return equalFold(name, extensionsField) || x.flags.oneSubprotocol && equalFold(name, protocolField)
+	return equalFold(name, extensionsField) || (x.flags.oneSubprotocol && equalFold(name, protocolField))
 }
 
 // handleNodeUpgrade handles the node's final response after our own 101. It returns Forward if the
@@ -102,7 +105,7 @@ func (x *Exchange) isRuledOutField(name string) bool {
 func (x *Exchange) handleNodeUpgrade(h *h1.Head, text string, now mono.Time) Action {
 	protocol := fieldValue(h, text, protocolField)
 	upgraded := h.Status == 101 && equalFold(h.Upgrade.In(text), "websocket") && fieldValue(h, text, extensionsField) == ""
-	if upgraded && (protocol == x.Subprotocol || protocol == "" && !x.flags.oneSubprotocol) {
+	if upgraded && (protocol == x.Subprotocol || (protocol == "" && !x.flags.oneSubprotocol)) {
 		return Forward
 	}
 	if x.retryBusy(h, text, now) {
@@ -116,7 +119,8 @@ func (x *Exchange) handleNodeUpgrade(h *h1.Head, text string, now mono.Time) Act
 		x.tried.History.Allow(x.Attempt.Node)
 		x.step = core.StepRetry
 	} else {
-		x.flags.declined, x.step = true, core.StepFail
+		x.flags.declined = true
+		x.step = core.StepFail
 	}
 	return Drop
 }

@@ -63,7 +63,7 @@ func (r *frameReader) readHeader(b []byte) (h wsframe.Header, size int) {
 		r.state = framesInvalid
 		return h, 0
 	}
-	if !h.Complete() || h.IsControl() && uint64(len(b)-size) < h.Left {
+	if !h.Complete() || (h.IsControl() && uint64(len(b)-size) < h.Left) {
 		return h, 0
 	}
 	return h, size

@@ -17,7 +17,8 @@ const (
 
 // note records an admitted request. If the bucket is busy, note hands it to the Sharer.
 func (l *Limiter) note(t *table, b bucket, cost, size, peers, now int64) {
-	factor, threshold := busyFactor*(peers+1), max(size, int64(time.Second))
+	factor := busyFactor * (peers + 1)
+	threshold := max(size, int64(time.Second))
 	coolAt := b.coolAt.Load()
 	heat := max(coolAt-now, 0) + cost*factor
 	switch {

@@ -63,7 +63,9 @@ func admitted(l *Limiter, rt *core.Route, subject Subject, n int, now mono.Time)
 }
 
 func TestBurstPassesAndWaitIsExact(t *testing.T) {
-	l, rt, subject := enabled(1), routeWith(core.Rate{Count: 2, Per: time.Second, Burst: 5}), clientAt("192.0.2.1")
+	l := enabled(1)
+	rt := routeWith(core.Rate{Count: 2, Per: time.Second, Burst: 5})
+	subject := clientAt("192.0.2.1")
 	if n := admitted(l, rt, subject, 20, mono.Time(second)); n != 5 {
 		t.Errorf("%d requests passed, want the burst of 5", n)
 	}
@@ -80,7 +82,9 @@ func TestNoWindowExceedsBurstPlusRate(t *testing.T) {
 	for seed := range uint64(20) {
 		r := rand.New(rand.NewPCG(seed, 2))
 		limit := core.Rate{Count: 1 + r.IntN(100), Per: time.Duration(1+r.IntN(5)) * time.Second, Burst: 1 + r.IntN(50)}
-		l, rt, subject := enabled(seed), routeWith(limit), clientAt("192.0.2.1")
+		l := enabled(seed)
+		rt := routeWith(limit)
+		subject := clientAt("192.0.2.1")
 		cost := limit.Per / time.Duration(limit.Count)
 		var times []mono.Time
 		for now := mono.Time(0); len(times) < 500; now = now.Add(time.Duration(r.Int64N(int64(cost)) * int64(r.IntN(100)/99*30+r.IntN(2)))) {
@@ -100,7 +104,8 @@ func TestNoWindowExceedsBurstPlusRate(t *testing.T) {
 
 func TestRefusedRequestUsesNoLimit(t *testing.T) {
 	for _, rt := range []*core.Route{routeWith(perSecond(2), perMinute(5)), routeWith(perMinute(5), perSecond(2))} {
-		l, subject := enabled(1), clientAt("192.0.2.1")
+		l := enabled(1)
+		subject := clientAt("192.0.2.1")
 		for i, want := range []int{2, 2, 1, 0} {
 			if n := admitted(l, rt, subject, 100, mono.Time(time.Duration(i)*second)); n != want {
 				t.Errorf("limits %v, second %d: %d requests passed, want %d", rt.Rates, i, n, want)
@@ -110,7 +115,9 @@ func TestRefusedRequestUsesNoLimit(t *testing.T) {
 }
 
 func TestWaitCoversAllLimits(t *testing.T) {
-	l, rt, subject := enabled(1), routeWith(perSecond(1), perMinute(1)), clientAt("192.0.2.1")
+	l := enabled(1)
+	rt := routeWith(perSecond(1), perMinute(1))
+	subject := clientAt("192.0.2.1")
 	l.Take(rt, false, subject, 0)
 	if wait := l.Take(rt, false, subject, 0); wait < 59*time.Second {
 		t.Errorf("Take returned a wait of %v, want at least 59s for the per-minute limit", wait)
@@ -168,7 +175,9 @@ func TestIDDependsOnMatchAndLimitOnly(t *testing.T) {
 }
 
 func TestCollidingIDsSpreadUnderAnotherSecret(t *testing.T) {
-	known, other, sets := enabled(1).table.Load(), enabled(2).table.Load(), map[*set]bool{}
+	known := enabled(1).table.Load()
+	other := enabled(2).table.Load()
+	sets := map[*set]bool{}
 	lv := make(level, firstSets)
 	for id, found := uint64(1), 0; found < 32; id++ {
 		if known.setsOf(lv, id)[0] == known.setsOf(lv, 0)[0] {
@@ -186,10 +195,12 @@ func TestMillionClientsPassWithoutAllocating(t *testing.T) {
 		return
 	}
 	var l *Limiter
-	rt, heavy := routeWith(perMinute(1)), clientAt("192.0.2.1")
+	rt := routeWith(perMinute(1))
+	heavy := clientAt("192.0.2.1")
 	// AllocsPerRun counts the whole process, and a single run does not average out the runtime's own rare
 	// allocations. An allocation by the limiter would recur in every attempt.
-	allocs, refused := 0.0, 0
+	allocs := 0.0
+	refused := 0
 	for range 5 {
 		l = enabled(1)
 		l.SetPeers(2)
@@ -224,9 +235,12 @@ func TestMillionClientsDoNotGrowAClusterMember(t *testing.T) {
 	if budgettest.Delegate(t) {
 		return
 	}
-	l, peer, rt := enabled(1), enabled(2), routeWith(perSecond(1))
+	l := enabled(1)
+	peer := enabled(2)
+	rt := routeWith(perSecond(1))
 	l.SetPeers(1)
-	sender, receiver := NewSharer(l), NewSharer(peer)
+	sender := NewSharer(l)
+	receiver := NewSharer(peer)
 	heapAfter := func(from, to int) int64 {
 		for i := from; i < to; i++ {
 			now := mono.Time(time.Duration(i) * time.Duration(interval) / 2000)
@@ -262,7 +276,9 @@ func TestRefusalsAndRefundsDoNotAllocate(t *testing.T) {
 	if budgettest.Delegate(t) {
 		return
 	}
-	l, rt, tenant := enabled(1), routeWith(perMinute(9), core.Rate{Count: 1, Per: time.Minute, Burst: 1, ByKey: true}), keyOf("acme")
+	l := enabled(1)
+	rt := routeWith(perMinute(9), core.Rate{Count: 1, Per: time.Minute, Burst: 1, ByKey: true})
+	tenant := keyOf("acme")
 	l.SetPeers(2)
 	if n := testing.AllocsPerRun(100, func() {
 		client := numbered(1)
@@ -278,7 +294,8 @@ func TestRefusalsAndRefundsDoNotAllocate(t *testing.T) {
 }
 
 func TestConcurrentRequestsShareOneBucket(t *testing.T) {
-	l, rt := enabled(1), routeWith(perMinute(1000))
+	l := enabled(1)
+	rt := routeWith(perMinute(1000))
 	admitted(l, rt, numbered(1), 1, 0)
 	var passed atomic.Int64
 	var loops sync.WaitGroup
@@ -306,7 +323,8 @@ func TestDisabledLimiterHasNoTable(t *testing.T) {
 }
 
 func TestRefusalsNameTheirSubjects(t *testing.T) {
-	l, rt := enabled(1), routeWith(perMinute(1), core.Rate{Count: 1, Per: time.Minute, Burst: 1, ByKey: true})
+	l := enabled(1)
+	rt := routeWith(perMinute(1), core.Rate{Count: 1, Per: time.Minute, Burst: 1, ByKey: true})
 	long := strings.Repeat("k", 100)
 	admitted(l, rt, clientAt("2001:db8::1"), 4, 0)
 	for range 3 {
@@ -339,16 +357,19 @@ func BenchmarkTake(b *testing.B) {
 		{"a million clients", 1_000_000, 0, int64(milli / 100), false},
 	} {
 		b.Run(c.name, func(b *testing.B) {
-			l, rt := enabled(1), routeWith(core.Rate{Count: 100, Per: time.Second, Burst: 100, ByKey: c.byKey})
+			l := enabled(1)
+			rt := routeWith(core.Rate{Count: 100, Per: time.Second, Burst: 100, ByKey: c.byKey})
 			l.SetPeers(c.peers)
-			keys, addrs := make([]*core.Key, c.clients), make([]netip.Addr, c.clients)
+			keys := make([]*core.Key, c.clients)
+			addrs := make([]netip.Addr, c.clients)
 			for i := range c.clients {
 				addrs[i] = numbered(i + 1).Network().Addr()
 				if c.byKey {
 					keys[i] = keyOf(fmt.Sprint("tenant-", i)).key
 				}
 			}
-			i, now := 0, mono.Time(0)
+			i := 0
+			now := mono.Time(0)
 			b.ReportAllocs()
 			for b.Loop() {
 				if i++; i == c.clients {

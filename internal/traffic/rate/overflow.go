@@ -17,7 +17,8 @@ const delayTicks = 1
 // begin starts the record. The past is unknown, so it assumes that a nearly full bucket has been
 // discarding most of its refill.
 func (o *overflow) begin(used, now int64) {
-	o.observed, o.used = now, used
+	o.observed = now
+	o.used = used
 	for i := range o.ticks {
 		o.ticks[i] = int32(max(interval-used, 0))
 	}
@@ -30,7 +31,8 @@ func (o *overflow) at(tick int64) *int32 { return &o.ticks[tick%int64(len(o.tick
 // last observation.
 func (o *overflow) observe(used, cost, now int64) {
 	discarded := used - (o.used + cost - (now - o.observed))
-	last, current := o.observed/interval, now/interval
+	last := o.observed / interval
+	current := now / interval
 	for tick := current; tick >= max(last, current-int64(len(o.ticks))+1); tick-- {
 		if tick > last {
 			*o.at(tick) = 0
@@ -40,7 +42,8 @@ func (o *overflow) observe(used, cost, now int64) {
 		*o.at(tick) += int32(part)
 		discarded -= part
 	}
-	o.observed, o.used = now, used
+	o.observed = now
+	o.used = used
 }
 
 // pay pays for requests of the last span with the refill that was discarded in that time, and returns

@@ -40,7 +40,7 @@ type refusalNote struct {
 }
 
 func (t *table) noteRefusal(b bucket, rt *core.Route, r *core.Rate, subject Subject) {
-	if b.refused.Load() == 0 && t.refused.Len() >= maxRefusals || b.refused.Add(1) > 1 {
+	if (b.refused.Load() == 0 && t.refused.Len() >= maxRefusals) || b.refused.Add(1) > 1 {
 		return
 	}
 	cell := t.refused.Claim()
@@ -49,7 +49,11 @@ func (t *table) noteRefusal(b bucket, rt *core.Route, r *core.Rate, subject Subj
 		return
 	}
 	n := &cell.Value
-	n.bucket, n.route, n.rate, n.subject, n.isKey = b, rt, r, subject.id, subject.key != nil
+	n.bucket = b
+	n.route = rt
+	n.rate = r
+	n.subject = subject.id
+	n.isKey = subject.key != nil
 	if n.isKey {
 		n.keyLen = len(subject.key.Bytes)
 		copy(n.name[:], subject.key.Bytes)

@@ -90,7 +90,7 @@ func (t *table) victim(id uint64, account uint32) (found *slot, fullAt int64) {
 				if found != nil && found.account.Load() == other {
 					held = most // ignore concurrent changes
 				}
-				if held > most || held == most && at < fullAt {
+				if held > most || (held == most && at < fullAt) {
 					most = held
 					found = &s[i]
 					fullAt = at

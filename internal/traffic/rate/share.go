@@ -69,7 +69,7 @@ func NewSharer(l *Limiter) *Sharer { return &Sharer{limiter: l, byID: map[uint64
 // [Limiter.Busy].
 func (s *Sharer) Idle() bool {
 	t := s.limiter.table.Load()
-	return t == nil || len(s.tracked) == 0 && t.busy.Len() == 0
+	return t == nil || (len(s.tracked) == 0 && t.busy.Len() == 0)
 }
 
 // Tick returns the reports to send to all peers, and forgets the buckets that are no longer busy.
@@ -128,7 +128,8 @@ func (s *Sharer) track(b bucket, now int64) *tracked {
 	tr := &tracked{bucket: b, active: now}
 	s.add(tr, min(b.taken.Swap(0), b.used(now)), now)
 	tr.overflow.begin(b.used(now), now)
-	s.byID[b.id], s.tracked = tr, append(s.tracked, tr)
+	s.byID[b.id] = tr
+	s.tracked = append(s.tracked, tr)
 	return tr
 }
 
@@ -204,13 +205,19 @@ func (b *tracked) update(from core.Incarnation, t Total, sent, now int64) (cost,
 	case i < 0 && len(b.peers) == maxSenders, i >= 0 && sent <= b.peers[i].sent:
 		return 0, 0
 	case i < 0:
-		i, b.peers = len(b.peers), append(b.peers, peerTotal{from: from, since: -1})
+		i = len(b.peers)
+		b.peers = append(b.peers, peerTotal{from: from, since: -1})
 	}
 	p := &b.peers[i]
 	if p.since != t.Since {
-		p.since, p.cost, p.sent = t.Since, 0, t.Since
+		p.since = t.Since
+		p.cost = 0
+		p.sent = t.Since
 	}
-	cost, span = t.Cost-p.cost, sent-p.sent
-	p.cost, p.sent, p.received = max(p.cost, t.Cost), sent, now
+	cost = t.Cost - p.cost
+	span = sent - p.sent
+	p.cost = max(p.cost, t.Cost)
+	p.sent = sent
+	p.received = now
 	return cost, span
 }

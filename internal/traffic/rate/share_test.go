@@ -62,12 +62,16 @@ func (c *cluster) run(d time.Duration, load float64, to ...int) (share float64, 
 		to = []int{0, 1, 2}
 	}
 	limit := &c.route.Rates[0]
-	perMilli, due, passed := float64(limit.Count)/float64(limit.Per.Milliseconds()), 0.0, 0
+	perMilli := float64(limit.Count) / float64(limit.Per.Milliseconds())
+	due := 0.0
+	passed := 0
 	for end := c.now.Add(d); c.now < end; c.now = c.now.Add(milli) {
 		for due += load * perMilli; due >= 1; due-- {
 			m := c.members[to[c.rand.IntN(len(to))]]
 			n := admitted(m.limiter, c.route, c.subject, 1, c.now.Add(time.Duration(m.offset)))
-			m.passed, passed, refused = m.passed+n, passed+n, refused+1-n
+			m.passed = m.passed + n
+			passed = passed + n
+			refused = refused + 1 - n
 		}
 		c.exchange()
 	}
@@ -109,7 +113,8 @@ func eachNetwork(t *testing.T, limit core.Rate, f func(seed uint64, c *cluster))
 	for seed := range uint64(8) {
 		c := newCluster(t, seed, limit)
 		if seed%2 == 1 {
-			c.loss, c.maxDelay = 0.2, int64(150*milli)
+			c.loss = 0.2
+			c.maxDelay = int64(150 * milli)
 		}
 		f(seed, c)
 	}
@@ -139,10 +144,12 @@ func TestSmallBurstIsNotUsedUpByLateReports(t *testing.T) {
 func TestOverloadGetsTheLimitOfOneBalancer(t *testing.T) {
 	for _, limit := range []core.Rate{perSecond(12), perSecond(100), {Count: 100, Per: time.Second, Burst: 20}} {
 		for _, load := range []float64{1.2, 2, 10} {
-			lowest, highest := 2.0, 0.0
+			lowest := 2.0
+			highest := 0.0
 			eachNetwork(t, limit, func(seed uint64, c *cluster) {
 				share, _ := c.run(time.Minute, load)
-				lowest, highest = min(lowest, share), max(highest, share)
+				lowest = min(lowest, share)
+				highest = max(highest, share)
 			})
 			t.Logf("%s at %v times the limit: %.1f to %.1f %% passed", Describe(limit), load, 100*lowest, 100*highest)
 			if lowest < 0.97 || highest > 1.05 {
@@ -179,7 +186,8 @@ func TestBurstOnOneBalancerEmptiesTheBucketOnOthers(t *testing.T) {
 func TestEachSideOfAPartitionEnforcesTheLimitSeparately(t *testing.T) {
 	eachNetwork(t, perSecond(100), func(seed uint64, c *cluster) {
 		c.run(5*time.Second, 10)
-		c.isolated, c.members[2].passed = 2, 0
+		c.isolated = 2
+		c.members[2].passed = 0
 		share, _ := c.run(time.Minute, 10)
 		if alone := c.members[2].passed; share < 1.95 || share > 2.05 || alone < 5850 || alone > 6150 {
 			t.Errorf("seed %d: during the partition %.1f %% of the limit passed, with %d requests on the isolated side; want 195 to 205 %% and 5850 to 6150", seed, 100*share, alone)

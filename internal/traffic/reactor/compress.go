@@ -108,7 +108,8 @@ func (l *loop) sendNotModified(ex *exchange, head, b []byte, end bool) bool {
 
 // compressReply queues the body of a route's own reply, whose head has been written.
 func (l *loop) compressReply(ex *exchange) {
-	c, body := l.beginCompression(ex), ex.Record.Route.Reply.Body
+	c := l.beginCompression(ex)
+	body := ex.Record.Route.Reply.Body
 	c.Piece = l.buffers.Get(len(body))
 	c.Piece.B = append(c.Piece.B, body...)
 	c.end = append(h1.AppendLastChunk(c.end), "\r\n"...)
@@ -121,13 +122,16 @@ func (l *loop) compressReply(ex *exchange) {
 
 // gatherResponse is forwardResponse for a compressed response.
 func (l *loop) gatherResponse(ex *exchange, b []byte, end bool) bool {
-	c, node, body := ex.compression, ex.node, &ex.ResBody
+	c := ex.compression
+	node := ex.node
+	body := &ex.ResBody
 	if len(b) > 0 {
 		pick.BodyBegan(&ex.Attempt)
 		c.Piece = l.buffers.Reserve(c.Piece, len(b))
 		var used int
 		var invalid error
-		if c.Piece.B, c.end, used, invalid = body.Decode(c.Piece.B, c.end, b); invalid != nil {
+		c.Piece.B, c.end, used, invalid = body.Decode(c.Piece.B, c.end, b)
+		if invalid != nil {
 			return l.failAttempt(ex, core.StageBody, core.FaultProtocol, invalid)
 		}
 		b = b[used:]
@@ -157,8 +161,9 @@ func (l *loop) gatherResponse(ex *exchange, b []byte, end bool) bool {
 // flushBeforeAbort sends the bytes that were gathered before the node cut its response off. It reports
 // whether there are any. If so, endExchange aborts the response once they are written.
 func (l *loop) flushBeforeAbort(ex *exchange) bool {
-	c, fault := ex.compression, ex.Record.Fault
-	if c == nil || c.Piece == nil || fault != core.FaultReset && fault != core.FaultProtocol || !c.working && !l.sendPiece(c) {
+	c := ex.compression
+	fault := ex.Record.Fault
+	if c == nil || c.Piece == nil || (fault != core.FaultReset && fault != core.FaultProtocol) || (!c.working && !l.sendPiece(c)) {
 		return false
 	}
 	c.cutOff = true

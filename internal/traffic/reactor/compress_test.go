@@ -160,7 +160,7 @@ func TestCompressionEditsOrSkipsResponses(t *testing.T) {
 					t.Errorf("status and fields of response %d:\ngot  %s\nwant %s", i+1, got, c.want)
 				}
 				coding := res.Header.Get("Content-Encoding")
-				if content, err := readDecoded(coding, strings.NewReader(sent)); err != nil || !strings.HasPrefix(body, string(content)) || coding != "" && len(content) != len(body) {
+				if content, err := readDecoded(coding, strings.NewReader(sent)); err != nil || !strings.HasPrefix(body, string(content)) || (coding != "" && len(content) != len(body)) {
 					t.Errorf("decoding the body as %q: %d bytes, error %v; want the node's content, all %d bytes if compressed", coding, len(content), err, len(body))
 				}
 				if r := p.Wait(i + 1); int(r.Status) != res.StatusCode || r.BytesOut != int64(len(sent)) || r.Aborted {
@@ -311,7 +311,7 @@ func (c *splitCase) check(res *http.Response, decoded chan int) error {
 		return nil
 	}
 	_, framing := io.Copy(io.Discard, res.Body)
-	if c.dies && framing == nil || !c.dies && (err != io.EOF || framing != nil || len(got) < len(c.body)) {
+	if (c.dies && framing == nil) || (!c.dies && (err != io.EOF || framing != nil || len(got) < len(c.body))) {
 		return fmt.Errorf("decoded %d of %d bytes, decoder error %v, framing error %v; want a framing error if the node died (%t), otherwise the whole body",
 			len(got), len(c.body), err, framing, c.dies)
 	}

@@ -188,7 +188,8 @@ func (l *loop) readInputUpTo(c *conn, limit, size int) ([]byte, syscall.Errno) {
 // readAgain makes the next read check a broken connection for remaining data without waiting for an
 // event.
 func (c *conn) readAgain() {
-	c.canRead, c.hup = true, true
+	c.canRead = true
+	c.hup = true
 	if c.tls != nil {
 		c.tls.socket.drained = false
 	}

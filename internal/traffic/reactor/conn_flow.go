@@ -44,7 +44,7 @@ func (l *loop) beforeRead(c *conn) {
 		return
 	}
 	want := m.Add(0, l.now)
-	wasIdle := c.state == awaitingRequest || c.state == responding && c.exchange.phase == phaseResponseHead
+	wasIdle := c.state == awaitingRequest || (c.state == responding && c.exchange.phase == phaseResponseHead)
 	if want >= m.Level || wasIdle {
 		return
 	}
@@ -146,7 +146,7 @@ func (l *loop) beforeWrite(c *conn, n int) {
 		}
 		return
 	}
-	if want := m.Add(n, l.now); want < m.Level || want > m.Level && l.mayGrow(want) {
+	if want := m.Add(n, l.now); want < m.Level || (want > m.Level && l.mayGrow(want)) {
 		m.Level = want
 		l.limitUnsent(c)
 	}

@@ -104,7 +104,8 @@ func (l *loop) spliceOnce(from, to *conn, limit int64) (n int, readErrno, writeE
 	}
 	switch {
 	case n > 0:
-		to.pipe, p.N = p, n
+		to.pipe = p
+		p.N = n
 		l.noteRead(from, n, n < size)
 		l.beforeWrite(to, n)
 		writeErrno = l.flushPipe(to)
@@ -147,7 +148,7 @@ func (l *loop) flushPipe(c *conn) syscall.Errno {
 // forwarded unmodified between plain sockets, with no input buffered.
 func worthSplicing(body *proxy.Flow, from, to *conn) bool {
 	raw := body.Raw()
-	return (raw >= minSplice || raw < 0 && body.Bytes >= minSplice) && from.input == nil && from.splices() && to.splices()
+	return (raw >= minSplice || (raw < 0 && body.Bytes >= minSplice)) && from.input == nil && from.splices() && to.splices()
 }
 
 // splices reports whether c can be spliced: its socket carries the payload unmodified, and EOF on
@@ -165,7 +166,9 @@ func spliceLimit(body *proxy.Flow) int64 {
 // spliceResponse forwards a response body through a pipe. It returns false if the caller must read
 // and copy the body instead.
 func (l *loop) spliceResponse(ex *exchange) bool {
-	client, node, body := ex.client, ex.node, &ex.ResBody
+	client := ex.client
+	node := ex.node
+	body := &ex.ResBody
 	if !worthSplicing(body, node, client) {
 		return false
 	}
@@ -205,7 +208,10 @@ func (l *loop) spliceResponse(ex *exchange) bool {
 // spliceRequest is like spliceResponse for a request body. It applies only once the body is too
 // large to be replayed.
 func (l *loop) spliceRequest(ex *exchange) bool {
-	client, node, body, u := ex.client, ex.node, &ex.ReqBody, &ex.upload
+	client := ex.client
+	node := ex.node
+	body := &ex.ReqBody
+	u := &ex.upload
 	if u.replayable || !worthSplicing(body, client, node) {
 		return false
 	}

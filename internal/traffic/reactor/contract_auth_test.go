@@ -78,7 +78,8 @@ func unreachedNode(t testing.TB) string {
 }
 
 func (engine subject) TestAuthServiceSuppliesTheKeyAndTheClientCannot(t *testing.T) {
-	asked, served := make(chan *http.Request, 1), make(chan *http.Request, 1)
+	asked := make(chan *http.Request, 1)
+	served := make(chan *http.Request, 1)
 	service := Node(t, func(w http.ResponseWriter, r *http.Request) {
 		asked <- r
 		if r.Header.Get("Cookie") != "" {
@@ -96,7 +97,8 @@ func (engine subject) TestAuthServiceSuppliesTheKeyAndTheClientCannot(t *testing
 		if res, body := ReadAnswer(t, br, "DELETE"); res.StatusCode != 200 {
 			t.Fatalf("DELETE: got %s %q, want 200", res.Status, body)
 		}
-		q, r := <-asked, <-served
+		q := <-asked
+		r := <-served
 		h := q.Header
 		got := fmt.Sprint(q.RequestURI, h["X-Forwarded-Method"], h["X-Forwarded-Uri"], h["X-Forwarded-For"], h["Authorization"], h["If-None-Match"])
 		if got != "/check?v=1[DELETE] [/a%2Fb?c=d] [127.0.0.1] [Bearer t] []" || h.Get("X-Forwarded-Host") != r.Host || q.Host != service || strings.Contains(fmt.Sprint(h), "forged") {
@@ -221,7 +223,7 @@ func (engine subject) TestAuthAppliesToRoutesThatTheBodySelects(t *testing.T) {
 			denied, _ := ReadAnswer(t, br, "POST")
 			res, got := ReadAnswer(t, br, "POST")
 			n += 2
-			if r := p.Wait(n); denied.StatusCode != 302 || got != body && got != model || string(r.Key) != key || res.Header.Get("Set-Cookie") != "session=ok2" {
+			if r := p.Wait(n); denied.StatusCode != 302 || (got != body && got != model) || string(r.Key) != key || res.Header.Get("Set-Cookie") != "session=ok2" {
 				t.Fatalf("model %s after %d bytes: got %s, then %s with key %q and headers %v; want 302, then the route's body with key %q and cookie session=ok2", model, size, denied.Status, res.Status, r.Key, res.Header, key)
 			}
 		}
@@ -316,7 +318,8 @@ func (engine subject) TestAuthSubrequestIsRetriedForAnyMethod(t *testing.T) {
 
 func (engine subject) TestAuthServiceKeepsItsConnectionIfItsBodyComesLate(t *testing.T) {
 	var conns atomic.Int64
-	sentHead, sendBody := make(chan bool), make(chan bool)
+	sentHead := make(chan bool)
+	sendBody := make(chan bool)
 	service := RawNode(t, func(c net.Conn, _ int) {
 		conns.Add(1)
 		for br := bufio.NewReader(c); ; {

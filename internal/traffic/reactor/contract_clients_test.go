@@ -62,7 +62,8 @@ func (engine subject) TestRequestSentByteByByteIsUnchanged(t *testing.T) {
 }
 
 func (engine subject) TestResponseReachesHalfClosedClient(t *testing.T) {
-	asked, release := make(chan bool, 1), make(chan bool)
+	asked := make(chan bool, 1)
+	release := make(chan bool)
 	n := Node(t, func(w http.ResponseWriter, r *http.Request) {
 		b, _ := io.ReadAll(r.Body)
 		asked <- true
@@ -290,10 +291,10 @@ func (engine subject) TestEachLimitHasItsOwnErrorReply(t *testing.T) {
 				t.Errorf("response = %d %q, want %d %s", res.StatusCode, body, c.status, c.code)
 			}
 			r := p.Wait(1)
-			if r.Reason != c.code || c.status >= 502 && r.Cause == "" {
+			if r.Reason != c.code || (c.status >= 502 && r.Cause == "") {
 				t.Errorf("record = %+v, want reason %s, and a cause for a node's failure", r, c.code)
 			}
-			if host, _, _ := net.SplitHostPort(c.node); strings.Contains(body, c.node) || host != "" && strings.Contains(body, host) {
+			if host, _, _ := net.SplitHostPort(c.node); strings.Contains(body, c.node) || (host != "" && strings.Contains(body, host)) {
 				t.Errorf("the response reveals the node's address: %q", body)
 			}
 		})

@@ -18,7 +18,8 @@ import (
 
 // The bytes of a rejected body must not be parsed as the data that follows the body.
 func (engine subject) TestABodyOverItsLimitIsNeverReadAsTheNextRequest(t *testing.T) {
-	began, got := make(chan struct{}), make(chan string, 10)
+	began := make(chan struct{})
+	got := make(chan string, 10)
 	n := RawNode(t, func(c net.Conn, nth int) {
 		req, err := http.ReadRequest(bufio.NewReader(c))
 		if err != nil {
@@ -51,12 +52,15 @@ func (engine subject) TestUnbufferedBodyIsNotRetriedAfterBusyResponse(t *testing
 	busy := record(t, CRLF("HTTP/1.1 503 Service Unavailable", "Retry-After: 1", "Content-Length: 0"))
 	other := record(t, CRLF("HTTP/1.1 200 OK", "Content-Length: 0"))
 	for _, size := range []int{10_000, 60_000, 70_000, 1 << 20} {
-		p := engine.start(t, func(s *Setup) { s.Pool.RetryOn503, s.Pool.IdleConns = core.RetryAll, 0 }, busy.addr, other.addr)
+		p := engine.start(t, func(s *Setup) {
+			s.Pool.RetryOn503 = core.RetryAll
+			s.Pool.IdleConns = 0
+		}, busy.addr, other.addr)
 		body := strings.Repeat("b", size)
 		_, br := p.Send(CRLF("POST / HTTP/1.1", "Host: h", "Content-Length: "+fmt.Sprint(size)) + body)
 		res, _ := ReadAnswer(t, br, "POST")
 		_, got, _ := strings.Cut(other.bytes(), "\r\n\r\n")
-		if res.StatusCode == 200 && got != body || res.StatusCode != 200 && got != "" {
+		if (res.StatusCode == 200 && got != body) || (res.StatusCode != 200 && got != "") {
 			t.Errorf("POST of %d bytes: status %d, and the second node got %d bytes; want the whole body for a 200, and otherwise none", size, res.StatusCode, len(got))
 		}
 		if want := size <= 64<<10; want != (res.StatusCode == 200) {

@@ -101,7 +101,8 @@ func (engine subject) leaveUnderLoad(t *testing.T, leave func(p *proxy) error) {
 
 func (engine subject) TestADrainClosesIdleConnectionsAndWaitsForBusyOnes(t *testing.T) {
 	t.Parallel()
-	began, finish := make(chan bool), make(chan bool)
+	began := make(chan bool)
+	finish := make(chan bool)
 	n := Node(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/slow" {
 			began <- true

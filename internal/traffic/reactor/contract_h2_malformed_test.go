@@ -34,7 +34,8 @@ func asMessage(text string) (message, bool) {
 	m := message{fields: []string{":method", method, ":scheme", "http", ":path", target}, body: body}
 	for _, line := range lines[1:] {
 		name, value, isField := strings.Cut(line, ":")
-		m.fields, ok = append(m.fields, strings.ToLower(name), strings.Trim(value, " \t")), ok && isField
+		m.fields = append(m.fields, strings.ToLower(name), strings.Trim(value, " \t"))
+		ok = ok && isField
 	}
 	return m, ok
 }
@@ -73,7 +74,8 @@ func (p *proxy) sendMessage(m message) (status int, body string) {
 			status, _ = strconv.Atoi(frame.PseudoValue("status"))
 			ended = frame.StreamEnded()
 		case *http2.DataFrame:
-			body, ended = body+string(frame.Data()), frame.StreamEnded()
+			body = body + string(frame.Data())
+			ended = frame.StreamEnded()
 		case *http2.RSTStreamFrame:
 			if frame.ErrCode != http2.ErrCodeProtocol {
 				p.T.Errorf("%.200q: the stream was reset with %v, want PROTOCOL_ERROR", m, frame.ErrCode)
@@ -115,7 +117,11 @@ func witness(t testing.TB) (addr string, took func() []string) {
 }
 
 func (engine subject) startPlain(t testing.TB, protocol core.NodeProtocol, node string) *proxy {
-	return engine.start(t, func(s *Setup) { s.Listener.Via, s.Listener.Forwarded, s.Pool.Protocol = "", core.ForwardOff, protocol }, node)
+	return engine.start(t, func(s *Setup) {
+		s.Listener.Via = ""
+		s.Listener.Forwarded = core.ForwardOff
+		s.Pool.Protocol = protocol
+	}, node)
 }
 
 func (engine subject) TestHTTP1AndHTTP2RejectTheSameRequests(t *testing.T) {

@@ -73,7 +73,9 @@ func (engine subject) TestAllCombinationsOfClientAndNodeHTTPVersions(t *testing.
 					req, _ := http.NewRequest("POST", "http://"+p.Addr+"/a%2Fb//c?d=e%20f", bytes.NewReader(want))
 					length := fmt.Sprint(size)
 					if size < 0 {
-						req.Body, req.ContentLength, length = io.NopCloser(bytes.NewReader(want)), -1, "-1"
+						req.Body = io.NopCloser(bytes.NewReader(want))
+						req.ContentLength = -1
+						length = "-1"
 						req.Trailer = http.Header{"Client-Sum": {"77"}}
 					}
 					req.Header.Set("Fn_call_id", "x1")
@@ -200,7 +202,8 @@ func (engine subject) TestGRPCUsesHTTP2AndKeepsItsTrailers(t *testing.T) {
 
 func (engine subject) TestAResetStreamEndsTheRequestAtItsNode(t *testing.T) {
 	for _, back := range []string{"h1", "h2"} {
-		began, gone := make(chan bool), make(chan bool)
+		began := make(chan bool)
+		gone := make(chan bool)
 		h := func(w http.ResponseWriter, r *http.Request) {
 			began <- true
 			<-r.Context().Done()
@@ -324,7 +327,8 @@ func (engine subject) TestManyStreamsAtOnce(t *testing.T) {
 
 func (engine subject) TestStreamsOfADrainingBalancerAreAnswered(t *testing.T) {
 	t.Parallel()
-	began, finish := make(chan bool), make(chan bool)
+	began := make(chan bool)
+	finish := make(chan bool)
 	n := Node(t, func(w http.ResponseWriter, r *http.Request) {
 		began <- true
 		<-finish

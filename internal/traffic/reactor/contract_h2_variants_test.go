@@ -89,7 +89,10 @@ func translator(t testing.TB, addr string) string {
 	transport := h2client(t).Transport.(*http.Transport)
 	transport.ExpectContinueTimeout = time.Minute
 	forward := &httputil.ReverseProxy{Transport: transport, FlushInterval: -1, ErrorLog: log.New(io.Discard, "", 0),
-		Rewrite:      func(r *httputil.ProxyRequest) { r.Out.URL.Scheme, r.Out.URL.Host = "http", addr },
+		Rewrite: func(r *httputil.ProxyRequest) {
+			r.Out.URL.Scheme = "http"
+			r.Out.URL.Host = addr
+		},
 		ErrorHandler: func(http.ResponseWriter, *http.Request, error) { panic(http.ErrAbortHandler) }, // a 502 would look like the engine's
 	}
 	return Node(t, func(w http.ResponseWriter, r *http.Request) {

@@ -22,7 +22,8 @@ func (p *proxy) CutNodes(refs ...int) {
 	next := Successor(p.Snap.Load())
 	nodes := append([]core.NodeView(nil), next.Pools[0].Nodes...)
 	for _, i := range refs {
-		nodes[i].Cut, nodes[i].EffectiveWeight = true, 0
+		nodes[i].Cut = true
+		nodes[i].EffectiveWeight = 0
 	}
 	next.Pools[0].Nodes = nodes
 	next.Pools[0].Seal()
@@ -48,7 +49,8 @@ func (engine subject) TestOnlyTunnelsToCutNodeCloseGracefully(t *testing.T) {
 	t.Parallel()
 	cert := Cert(t)
 	bothWays(t, func(t *testing.T, secure bool) {
-		over, others := make(chan error, 1), make(chan error, 1)
+		over := make(chan error, 1)
+		others := make(chan error, 1)
 		p := engine.start(t, func(s *Setup) {
 			if secure {
 				s.TLS = &tls.Config{Certificates: []tls.Certificate{cert}}
@@ -130,7 +132,8 @@ func (engine subject) TestStuckTunnelToCutNodeIsStillClosed(t *testing.T) {
 // The node is cut after the client has requested an upgrade, and before the node accepts it.
 func (engine subject) TestTunnelOpenedAfterNodeIsCutIsClosed(t *testing.T) {
 	t.Parallel()
-	asked, agree := make(chan bool), make(chan bool)
+	asked := make(chan bool)
+	agree := make(chan bool)
 	n := RawNode(t, func(c net.Conn, _ int) {
 		http.ReadRequest(bufio.NewReader(c))
 		asked <- true

@@ -41,10 +41,12 @@ func (engine subject) TestHeldBodiesKeepTheirFraming(t *testing.T) {
 		b, _ := io.ReadAll(r.Body)
 		io.WriteString(w, string(b)+r.Trailer.Get("Sum"))
 	}))
-	body, chunked := lateKey(400_000), CRLF("POST / HTTP/1.1", "Host: h", "Transfer-Encoding: chunked", "Trailer: Sum")
+	body := lateKey(400_000)
+	chunked := CRLF("POST / HTTP/1.1", "Host: h", "Transfer-Encoding: chunked", "Trailer: Sum")
 	for rest := body; rest != ""; {
 		n := min(len(rest), 999)
-		chunked, rest = chunked+fmt.Sprintf("%x\r\n%s\r\n", n, rest[:n]), rest[n:]
+		chunked = chunked + fmt.Sprintf("%x\r\n%s\r\n", n, rest[:n])
+		rest = rest[n:]
 	}
 	keyless := strings.Replace(body, "org", "any", 1)
 	c, br := p.Send("")
@@ -61,7 +63,8 @@ func (engine subject) TestHeldBodiesKeepTheirFraming(t *testing.T) {
 
 func (engine subject) TestHeldBodyWaitsForASlowNode(t *testing.T) {
 	const others = 50
-	arrived, resume := make(chan struct{}), make(chan struct{})
+	arrived := make(chan struct{})
+	resume := make(chan struct{})
 	p := engine.startForAcme(t, "json:org", nil, Node(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/slow" {
 			close(arrived)
@@ -70,7 +73,8 @@ func (engine subject) TestHeldBodyWaitsForASlowNode(t *testing.T) {
 		b, _ := io.ReadAll(r.Body)
 		w.Write(b)
 	}))
-	client, done := Client(t), make(chan struct{})
+	client := Client(t)
+	done := make(chan struct{})
 	go func() {
 		defer close(done)
 		wantBodyMirrored(t, client, "http://"+p.Addr+"/slow", lateKey(8<<20))
@@ -118,7 +122,8 @@ func (engine subject) TestHeldBodyIsRetried(t *testing.T) {
 		w.WriteHeader(503)
 	})
 	p := engine.start(t, func(s *Setup) {
-		s.Routes, s.Pool.ReplayBody = append(s.Routes, RouteBy(t, "json:org")), 1<<20
+		s.Routes = append(s.Routes, RouteBy(t, "json:org"))
+		s.Pool.ReplayBody = 1 << 20
 	}, refusing(t), busyNode, mirrorsBodies(t))
 	body := lateKey(400_000)
 	c, br := p.Send("")

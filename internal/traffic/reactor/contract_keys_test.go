@@ -19,7 +19,8 @@ import (
 func connectAs(user, password string) string {
 	text := func(s string) string { return string([]byte{byte(len(s) >> 8), byte(len(s))}) + s }
 	body := text("MQTT") + "\x04\xc2\x00\x3c" + text("sensor") + text(user) + text(password)
-	head, n := []byte{0x10}, len(body)
+	head := []byte{0x10}
+	n := len(body)
 	for ; n > 127; n >>= 7 {
 		head = append(head, byte(n)|0x80)
 	}
@@ -92,7 +93,8 @@ func (engine subject) TestKeysInTheFirstMessageOfARawConnection(t *testing.T) {
 
 func (engine subject) TestKeysInBodies(t *testing.T) {
 	p := engine.startForAcme(t, "json:org", nil, mirrorsBodies(t))
-	pad, n := strings.Repeat("x", 60_000), 0
+	pad := strings.Repeat("x", 60_000)
+	n := 0
 	for _, client := range []*http.Client{Client(t), h2client(t)} {
 		client.Transport.(*http.Transport).ExpectContinueTimeout = time.Hour
 		for _, body := range []string{`{"org":"acme"}`, `{"a":"` + pad + `","org":"acme","b":"` + strings.Repeat(pad, 5) + `"}`,

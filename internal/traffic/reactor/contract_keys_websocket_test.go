@@ -64,7 +64,8 @@ func (p *proxy) openForKey() (*Conn, *bufio.Reader) {
 // wantMessagesBack checks that messages from a real client are echoed. The client offers compression, and the subprotocols v1 and mqtt.
 func wantMessagesBack(t *testing.T, url, subprotocol string, messages ...string) {
 	t.Helper()
-	ctx, hc := Deadline(t, time.Minute), Client(t)
+	ctx := Deadline(t, time.Minute)
+	hc := Client(t)
 	hc.Transport.(*http.Transport).TLSClientConfig = &tls.Config{InsecureSkipVerify: true}
 	c, _, err := websocket.Dial(ctx, url, &websocket.DialOptions{HTTPClient: hc, Subprotocols: []string{"v1", "mqtt"}, CompressionMode: websocket.CompressionContextTakeover})
 	if err != nil {
@@ -100,7 +101,8 @@ func (engine subject) TestKeysInTheFirstMessagesOfAWebSocket(t *testing.T) {
 }
 
 func (engine subject) TestKeysInWebSocketsUnderTLSWithALookupAndARelay(t *testing.T) {
-	ca, d := pkitest.New(t, "ca"), newDirectory(t)
+	ca := pkitest.New(t, "ca")
+	d := newDirectory(t)
 	close(d.open)
 	node := secureNode(t, serverTLS(ca.Issue(t, nil, "127.0.0.1")), mirrorsMessages("v1"))
 	p := engine.startForAcme(t, "json:id", func(s *Setup) {
@@ -136,7 +138,8 @@ func (engine subject) TestKeysInFragmentsWaitForSuspectOwner(t *testing.T) {
 }
 
 func (engine subject) TestKeysInWebSocketsReportErrorsInCloseFrames(t *testing.T) {
-	good, nobody := shortFrame(0x81, acmeMessage), refusing(t)
+	good := shortFrame(0x81, acmeMessage)
+	nobody := refusing(t)
 	answers := func(lines ...string) string { return record(t, CRLF(lines...)).addr }
 	for _, c := range []struct {
 		send, node string

@@ -20,7 +20,8 @@ import (
 func (p *proxy) Lose(ref int, since time.Time) {
 	next := Successor(p.Snap.Load())
 	nodes := append([]core.NodeView(nil), next.Pools[0].Nodes...)
-	nodes[ref].Health, nodes[ref].EffectiveWeight = core.Unhealthy, 0
+	nodes[ref].Health = core.Unhealthy
+	nodes[ref].EffectiveWeight = 0
 	nodes[ref].Live.Lost.Store(mono.Of(since))
 	next.Pools[0].Nodes = nodes
 	next.Pools[0].Seal()
@@ -76,7 +77,10 @@ func (engine subject) TestConnectionsToLostNodeAreClosed(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			nodes := []string{silent(t, c.protocol), silent(t, c.protocol)}
-			change := func(s *Setup) { s.Pool.Protocol, s.Pool.BodyTimeout = c.protocol, time.Hour }
+			change := func(s *Setup) {
+				s.Pool.Protocol = c.protocol
+				s.Pool.BodyTimeout = time.Hour
+			}
 			var p *proxy
 			if c.raw {
 				p = engine.startRaw(t, "client_ip", "", change, nodes...)

@@ -159,7 +159,7 @@ func (engine subject) TestMalformedAndAmbiguousRequests(t *testing.T) {
 			_, br := p.Send(c.send)
 			method, _, _ := strings.Cut(c.send, " ")
 			res, body := ReadAnswer(t, br, method)
-			if res.StatusCode != c.status || c.code != "" && !strings.Contains(body, `"`+c.code+`"`) {
+			if res.StatusCode != c.status || (c.code != "" && !strings.Contains(body, `"`+c.code+`"`)) {
 				t.Errorf("response = %d %q, want %d %s", res.StatusCode, body, c.status, c.code)
 			}
 			want := strings.ReplaceAll(c.node, "NODE", n.addr)

@@ -56,18 +56,23 @@ func (engine subject) inFleets(t *testing.T, change func(*Setup), f func(*testin
 	for _, kind := range []string{"raw", "raw TLS relayed", "WebSocket TLS", "WebSocket relayed"} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			raw, nowhere, addrs := strings.Contains(kind, "raw"), refusing(t), map[core.RelayPath]string{}
+			raw := strings.Contains(kind, "raw")
+			nowhere := refusing(t)
+			addrs := map[core.RelayPath]string{}
 			p := engine.start(t, func(s *Setup) {
 				useOwners(s, 500)
 				s.Routes = []*core.Route{RouteBy(t, "path")}
 				if raw {
 					s.Listener.Protocol, s.Routes[0] = core.ServesTCP, RouteBy(t, `bytes_until:\n`)
 				}
-				s.Routes[0].Port, s.Pool.ConnectTimeout, s.Pool.HeadTimeout = "devices", time.Minute, time.Minute
+				s.Routes[0].Port = "devices"
+				s.Pool.ConnectTimeout = time.Minute
+				s.Pool.HeadTimeout = time.Minute
 				var secure *tls.Config
 				if strings.Contains(kind, "TLS") {
 					ca := pkitest.New(t, "ca")
-					secure, s.Pool.TLS = serverTLS(ca.Issue(t, nil, "127.0.0.1")), trust(ca, 1)
+					secure = serverTLS(ca.Issue(t, nil, "127.0.0.1"))
+					s.Pool.TLS = trust(ca, 1)
 				}
 				for _, name := range []string{"A", "B", "C"} {
 					s.Ports = append(s.Ports, &core.NodePorts{Addrs: map[string]string{"devices": groupNode(t, name, secure)}})
@@ -82,7 +87,8 @@ func (engine subject) inFleets(t *testing.T, change func(*Setup), f func(*testin
 					for i := 0; i < len(s.Pools[0].Nodes) && strings.Contains(kind, "relayed"); i++ {
 						n := &s.Pools[0].Nodes[i]
 						addrs[core.RelayPath{Member: "lb2", Pool: "pool", Node: n.ID, Port: "devices"}] = n.AddrOf("devices")
-						n.Via, n.Ports.Addrs["devices"] = through("lb2", n.ID), nowhere
+						n.Via = through("lb2", n.ID)
+						n.Ports.Addrs["devices"] = nowhere
 					}
 				}
 			}, nowhere, nowhere, nowhere)
@@ -134,7 +140,9 @@ func (m *groupMember) ends() {
 
 func (engine subject) TestGroupsMoveOnTableChangeAndNodeFailure(t *testing.T) {
 	engine.inFleets(t, nil, func(t *testing.T, f fleet) {
-		one, two, other := f.join("/a").isAt("A"), f.join("/a").isAt("A"), f.join("/b").isAt("A")
+		one := f.join("/a").isAt("A")
+		two := f.join("/a").isAt("A")
+		other := f.join("/b").isAt("A")
 		f.SetOwner(2, "/a")
 		one.ends()
 		two.ends()
@@ -150,7 +158,8 @@ func (engine subject) TestGroupsMoveOnTableChangeAndNodeFailure(t *testing.T) {
 func (engine subject) TestGroupsLeaveOnlyUnhealthyNodesWhilePaused(t *testing.T) {
 	engine.inFleets(t, func(s *Setup) { s.Pace.Paused = true }, func(t *testing.T, f fleet) {
 		f.SetOwner(2, "/b")
-		stray, orphan := f.join("/a").isAt("A"), f.join("/b").isAt("C")
+		stray := f.join("/a").isAt("A")
+		orphan := f.join("/b").isAt("C")
 		f.SetOwner(1, "/a")
 		f.AgreeDead(2)
 		orphan.ends()
@@ -196,7 +205,8 @@ func (engine subject) TestGroupsThatWaitedForAnOwnerMoveToo(t *testing.T) {
 func (engine subject) TestGroupsLeaveAnOwnerThatHangs(t *testing.T) {
 	hung := RawNode(t, func(c net.Conn, _ int) { io.Copy(io.Discard, c) })
 	engine.inFleets(t, func(s *Setup) { s.Ports[0].Addrs["devices"] = hung }, func(t *testing.T, f fleet) {
-		m, pool := f.join("/a"), &f.First.Pools[0]
+		m := f.join("/a")
+		pool := &f.First.Pools[0]
 		if f.raw && pool.Settings.TLS == nil { // its bytes were already sent, so it cannot be retried
 			waittest.For(t, "the client is connected to the hung node", func() bool { return pool.Nodes[0].Live.Conns.Load() > 0 })
 			f.AgreeDead(0)
@@ -210,7 +220,10 @@ func (engine subject) TestGroupsLeaveAnOwnerThatHangs(t *testing.T) {
 }
 
 func (engine subject) TestGroupsAreRefusedInAMinority(t *testing.T) {
-	engine.inFleets(t, func(s *Setup) { s.Policy.Owner, s.Policy.HoldFor = core.Strict, 0 }, func(t *testing.T, f fleet) {
+	engine.inFleets(t, func(s *Setup) {
+		s.Policy.Owner = core.Strict
+		s.Policy.HoldFor = 0
+	}, func(t *testing.T, f fleet) {
 		f.turn(func(v *core.PoolView) { v.Minority = true })
 		f.join("/a")
 		if r := f.Wait(1); r.Reason == "" || r.Tries != 0 {
@@ -223,7 +236,10 @@ func (engine subject) TestGroupsAreRefusedInAMinority(t *testing.T) {
 
 func (engine subject) TestGroupsConnectAtMoveRateAndAreReleasedByDrain(t *testing.T) {
 	const clients, rate = 10, 40
-	engine.inFleets(t, func(s *Setup) { s.Pool.Moves.LimitsNew, s.Pace.Rate = true, rate }, func(t *testing.T, f fleet) {
+	engine.inFleets(t, func(s *Setup) {
+		s.Pool.Moves.LimitsNew = true
+		s.Pace.Rate = rate
+	}, func(t *testing.T, f fleet) {
 		began := time.Now()
 		var all []*groupMember
 		for range clients {

@@ -152,7 +152,7 @@ func (engine subject) TestSloppyButUnambiguousResponsesAreForwarded(t *testing.T
 				io.WriteString(conn, CRLF("PATCH / HTTP/1.1", "Host: h", "Content-Length: 0"))
 				res, body := ReadAnswer(t, br, "PATCH")
 				framing := res.Header.Values("Content-Length")
-				if res.Status != c.head || body != c.body || res.Close || len(framing) > 1 || c.body == "" && len(framing)+len(res.TransferEncoding) > 0 {
+				if res.Status != c.head || body != c.body || res.Close || len(framing) > 1 || (c.body == "" && len(framing)+len(res.TransferEncoding) > 0) {
 					t.Fatalf("response %d = %s %q in %+v, want %s %q, keep-alive and normalized framing", i, res.Status, body, res, c.head, c.body)
 				}
 				if r := p.Wait(i + 1); r.Fault != core.NoFault || r.Tries != 1 {
@@ -176,7 +176,7 @@ func (engine subject) TestResponsesWithoutABody(t *testing.T) {
 		_, br := p.Send(req + req) // the second response proves that the engine found the end of the first
 		for range 2 {
 			res, body := ReadAnswer(t, br, c.method)
-			if body != "" || res.Header.Get("Content-Length") != c.length || len(res.TransferEncoding) > 0 && c.method != "HEAD" {
+			if body != "" || res.Header.Get("Content-Length") != c.length || (len(res.TransferEncoding) > 0 && c.method != "HEAD") {
 				t.Errorf("%s answered with %q: got body %q in %+v, want no body or chunking, and Content-Length %q", c.method, c.raw, body, res, c.length)
 			}
 		}
@@ -311,7 +311,7 @@ func (engine subject) TestOnlyAnIdempotentRequestIsRepeatedWhenAReusedConnection
 				br := bufio.NewReader(c)
 				for i := 0; ; i++ {
 					req, err := http.ReadRequest(br)
-					if err != nil || conn == 1 && i == 1 {
+					if err != nil || (conn == 1 && i == 1) {
 						return // close after reading the second request
 					}
 					b, _ := io.ReadAll(req.Body)
@@ -323,7 +323,7 @@ func (engine subject) TestOnlyAnIdempotentRequestIsRepeatedWhenAReusedConnection
 			for i, want := range []int{200, c.status} {
 				io.WriteString(client, CRLF(c.method+" / HTTP/1.1", "Host: h", "Content-Length: 5")+"hello")
 				res, body := ReadAnswer(t, br, c.method)
-				if res.StatusCode != want || want == 200 && body != "hello" {
+				if res.StatusCode != want || (want == 200 && body != "hello") {
 					t.Errorf("request %d: got %d %q, want %d, with the echoed body for a 200", i, res.StatusCode, body, want)
 				}
 				p.Wait(i + 1) // the connection is idle again after this

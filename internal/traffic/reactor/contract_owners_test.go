@@ -23,7 +23,8 @@ func RouteBy(t testing.TB, key string) *core.Route {
 // useOwners gives each key one owner, and lets rate connections per second move to a new owner.
 func useOwners(set *Setup, rate int) {
 	set.Policy = core.Policy{Homes: 1, WalkFloor: 1 << 20, Owner: core.Available, HoldFor: time.Minute}
-	set.Pool.Moves.Rate, set.Pace.Rate = rate, rate
+	set.Pool.Moves.Rate = rate
+	set.Pace.Rate = rate
 }
 
 // SetOwner publishes a table in which the keys belong to node ref.
@@ -51,6 +52,8 @@ func (p *proxy) AgreeDead(ref int) {
 			next.Rev += was.Rev
 			next.Dead[0] |= was.Dead[0]
 		}
-		v.Liveness, v.Nodes[ref].Health, v.Nodes[ref].EffectiveWeight = next, core.Unhealthy, 0
+		v.Liveness = next
+		v.Nodes[ref].Health = core.Unhealthy
+		v.Nodes[ref].EffectiveWeight = 0
 	})
 }

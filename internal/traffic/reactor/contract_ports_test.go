@@ -26,7 +26,8 @@ func (engine subject) TestNamedPortsDoNotShareConnections(t *testing.T) {
 			_, body := ReadAnswer(t, br, "GET")
 			return body
 		}
-		web, own := ask("web"), ask("own")
+		web := ask("web")
+		own := ask("own")
 		p.Engine.Housekeeping()
 		if !strings.HasPrefix(web, "web ") || !strings.HasPrefix(own, "own ") || ask("web") != web || ask("own") != own {
 			t.Errorf("%s: the first responses were %q and %q, want ports web and own, each on a connection that is then reused", name, web, own)

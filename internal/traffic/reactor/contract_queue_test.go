@@ -64,7 +64,8 @@ func (engine subject) TestRequestsOverHardLimitAreQueued(t *testing.T) {
 }
 
 func (engine subject) TestReloadAdmitsQueuedRequests(t *testing.T) {
-	release, began := make(chan bool), make(chan bool, 2)
+	release := make(chan bool)
+	began := make(chan bool, 2)
 	slow := Node(t, func(w http.ResponseWriter, r *http.Request) { began <- true; <-release })
 	defer close(release)
 	var set *Setup
@@ -96,7 +97,8 @@ func (engine subject) TestReloadAdmitsQueuedRequests(t *testing.T) {
 }
 
 func (engine subject) TestQueuedRequestOfDisconnectedClientIsDropped(t *testing.T) {
-	release, began := make(chan bool), make(chan string, 3)
+	release := make(chan bool)
+	began := make(chan string, 3)
 	n := Node(t, func(_ http.ResponseWriter, r *http.Request) { began <- r.URL.Path; <-release })
 	p := engine.start(t, func(s *Setup) { s.Pool.MaxInFlight = 1 }, n)
 	pool := &p.Snap.Load().Pools[0]
@@ -121,7 +123,10 @@ func (engine subject) TestQueuedRequestKeepsItsBody(t *testing.T) {
 		b, _ := io.ReadAll(r.Body)
 		w.Write(b)
 	})
-	p := engine.start(t, func(s *Setup) { s.Pool.MaxInFlight, s.Pool.QueueLen = 1, 100 }, n)
+	p := engine.start(t, func(s *Setup) {
+		s.Pool.MaxInFlight = 1
+		s.Pool.QueueLen = 100
+	}, n)
 	var all sync.WaitGroup
 	for i := range 20 {
 		all.Go(func() {

@@ -30,7 +30,9 @@ const (
 func (engine subject) startRedirecting(t *testing.T, key string, how *core.Redirect, change func(*Setup), node string) *proxy {
 	return engine.start(t, func(s *Setup) {
 		rt := RouteBy(t, key)
-		rt.Redirect, s.Routes, s.Ports = how, []*core.Route{rt}, []*core.NodePorts{{Public: "b1"}, {Public: "b2"}}
+		rt.Redirect = how
+		s.Routes = []*core.Route{rt}
+		s.Ports = []*core.NodePorts{{Public: "b1"}, {Public: "b2"}}
 		if useOwners(s, 500); change != nil {
 			change(s)
 		}
@@ -93,7 +95,8 @@ func (engine subject) TestRedirectOfMQTTClients(t *testing.T) {
 			t.Parallel()
 			node := echo(t)
 			p := engine.startRedirecting(t, "mqtt:client_id", c.how, rawListener, node)
-			client, want := p.Dial(), ""
+			client := p.Dial()
+			want := ""
 			if c.redirected && c.how.AtStart {
 				io.WriteString(client, c.send)
 				p.wantRedirect(client, useAnotherServer(true, publicAddr("b1", node)+" "+p.Addr), "n1")
@@ -155,7 +158,8 @@ func (engine subject) TestRedirectOfWebSockets(t *testing.T) {
 		}
 	})
 	servers := publicAddr("b2", node) + " lb:1"
-	auto, start := &core.Redirect{Balancer: "lb:1"}, &core.Redirect{Balancer: "lb:1", AtStart: true}
+	auto := &core.Redirect{Balancer: "lb:1"}
+	start := &core.Redirect{Balancer: "lb:1", AtStart: true}
 	callback := "http://" + Node(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, "go") })
 	for name, c := range map[string]struct {
 		how                        *core.Redirect
@@ -212,7 +216,8 @@ func (engine subject) TestRedirectOfWebSockets(t *testing.T) {
 
 func (engine subject) TestRedirectOfHTTPRequests(t *testing.T) {
 	t.Parallel()
-	node, how := Node(t, func(http.ResponseWriter, *http.Request) {}), &core.Redirect{AtStart: true}
+	node := Node(t, func(http.ResponseWriter, *http.Request) {})
+	how := &core.Redirect{AtStart: true}
 	p := engine.startRedirecting(t, "path", how, nil, node)
 	get := CRLF("GET /a?b=%20 HTTP/1.1", "Host: h")
 	_, br := p.Send(get + Upgrade + CRLF("POST /c HTTP/1.1", "Host: h", "Content-Length: 999") + get)

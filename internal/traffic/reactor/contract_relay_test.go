@@ -265,7 +265,7 @@ func (engine subject) TestRequestWaitsWhileItsOwnerIsSuspect(t *testing.T) {
 			p.Engine.Advance(6 * time.Second)
 		}
 		res, got := ReadAnswer(t, br, "POST")
-		if follows != nil && (res.StatusCode != 200 || got != "POST 1000") || follows == nil && res.StatusCode < 500 {
+		if (follows != nil && (res.StatusCode != 200 || got != "POST 1000")) || (follows == nil && res.StatusCode < 500) {
 			t.Errorf("owner replaced by %s: got %d %q, want 200 \"POST 1000\" if there is a replacement, and otherwise a 5xx", name, res.StatusCode, got)
 		}
 		p.Close()
@@ -301,7 +301,8 @@ func (engine subject) TestRelayPropagatesReset(t *testing.T) {
 			}
 		}, refusing(t))
 		p.turn(func(v *core.PoolView) { v.Nodes[0].Via = through("lb2", "n1") })
-		breaks, other := p.Dial(), Guard(node)
+		breaks := p.Dial()
+		other := Guard(node)
 		if side == "node" {
 			breaks, other = other, breaks
 		}

@@ -44,7 +44,8 @@ var reloads = []struct {
 		s.Listeners[0].Routes[0].Pool = 1
 	}, "200"},
 	{"pool gone", func(s *core.Snapshot) {
-		s.Pools, s.Listeners[0].Routes = []core.PoolView{{ID: "other"}}, nil
+		s.Pools = []core.PoolView{{ID: "other"}}
+		s.Listeners[0].Routes = nil
 	}, "404"},
 	{"another hash key", func(s *core.Snapshot) {
 		table := *s.Pools[0].Table
@@ -54,14 +55,20 @@ var reloads = []struct {
 	{"first node gone", func(s *core.Snapshot) {
 		p := &s.Pools[0]
 		next := Snapshot(&Setup{Pool: p.Settings}, p.Nodes[1].Addr).Pools[0]
-		next.Live, next.Nodes[0].Live, next.Nodes[0].ID = p.Live, p.Nodes[1].Live, p.Nodes[1].ID
+		next.Live = p.Live
+		next.Nodes[0].Live = p.Nodes[1].Live
+		next.Nodes[0].ID = p.Nodes[1].ID
 		s.Pools[0] = next
 	}, "200"},
 	{"tighter limits", func(s *core.Snapshot) {
 		s.Listeners[0].Settings = core.ListenerSettings{MaxConns: 1, MaxHead: 1, MaxFields: 1, MaxBody: 1, HeadTimeout: 1,
 			IdleTimeout: 1, BodyTimeout: 1, SendTimeout: 1}
 		set := &s.Pools[0].Settings
-		set.MaxTries, set.QueueLen, set.QueueTimeout, set.IdleConns, set.ReplayBody = 1, 0, 1, 0, 0
+		set.MaxTries = 1
+		set.QueueLen = 0
+		set.QueueTimeout = 1
+		set.IdleConns = 0
+		set.ReplayBody = 0
 	}, "ended"},
 	{"listener retired", func(s *core.Snapshot) { s.Listeners[0].Retired = true }, "200 close"},
 	{"listener zero", func(s *core.Snapshot) { s.Listeners[0] = core.ListenerView{} }, "503 close"},
@@ -212,9 +219,11 @@ func (engine subject) TestStreamSurvivesReload(t *testing.T) {
 				up, half := io.Pipe()
 				results := make([]string, 3)
 				for i, path := range []string{"/wait", "/stream", "/echo"} {
-					method, body := "GET", io.Reader(nil)
+					method := "GET"
+					body := io.Reader(nil)
 					if path == "/echo" {
-						method, body = "POST", up
+						method = "POST"
+						body = up
 					}
 					began := make(chan bool)
 					all.Go(func() {
@@ -344,7 +353,8 @@ func (engine subject) TestLongConnectionsDoNotRetainOldSnapshots(t *testing.T) {
 		http.ReadResponse(br, nil)
 		io.WriteString(c, "x")
 		br.ReadByte()
-		conns, tunnels = append(conns, c), append(tunnels, br)
+		conns = append(conns, c)
+		tunnels = append(tunnels, br)
 		_, br = p.Send(CRLF("GET /stream HTTP/1.1", "Host: h"))
 		ReadUntil(t, br, "first")
 		streams = append(streams, br)

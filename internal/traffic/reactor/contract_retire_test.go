@@ -76,7 +76,8 @@ func (engine subject) TestRetiredListenerFinishesItsRequestsAndAffectsNoOther(t 
 				io.WriteString(c, send)
 				return c, bufio.NewReader(c)
 			}
-			id, ln := p.Second(), ListenOn(t, kind.network)
+			id := p.Second()
+			ln := ListenOn(t, kind.network)
 			served := p.Serve(ln, id, conf)
 			mainConn, main := p.Send(CRLF("GET /ok HTTP/1.1", "Host: h"))
 			ReadAnswer(t, main, "GET")
@@ -150,7 +151,8 @@ func (engine subject) TestStreamsOfARetiredListenerAreAnswered(t *testing.T) {
 	t.Parallel()
 	n := &PausingHandler{At: make(chan bool), On: make(chan bool)}
 	p := engine.start(t, nil, Node(t, n.ServeHTTP))
-	id, ln := p.Second(), ListenOn(t, "tcp")
+	id := p.Second()
+	ln := ListenOn(t, "tcp")
 	served := p.Serve(ln, id, nil)
 	c := h2client(t)
 	got := make(chan string)
@@ -177,7 +179,8 @@ func (engine subject) TestHTTP2RequestsSucceedDuringGracefulShutdown(t *testing.
 	next := Successor(p.Snap.Load())
 	next.Listeners[0].Retired = true
 	p.Snap.Store(next)
-	c, until := h2client(t), time.Now().Add(time.Second)
+	c := h2client(t)
+	until := time.Now().Add(time.Second)
 	var clients sync.WaitGroup
 	for range 100 {
 		clients.Go(func() {
@@ -221,7 +224,8 @@ func (engine subject) TestListenerTLSChangeAppliesToNewConnections(t *testing.T)
 	first, second := Cert(t), Cert(t)
 	var conf atomic.Pointer[tls.Config]
 	p := engine.start(t, nil, Node(t, func(w http.ResponseWriter, r *http.Request) { io.WriteString(w, r.Header.Get("X-Forwarded-Proto")) }))
-	id, ln := p.Second(), ListenOn(t, "tcp")
+	id := p.Second()
+	ln := ListenOn(t, "tcp")
 	p.Serve(ln, id, conf.Load)
 	t.Cleanup(func() { p.Engine.Retire(id) })
 	type client struct {
@@ -249,7 +253,8 @@ func (engine subject) TestListenerTLSChangeAppliesToNewConnections(t *testing.T)
 			if !bytes.Equal(tc.ConnectionState().PeerCertificates[0].Raw, cert.Certificate[0]) {
 				t.Errorf("connection %d did not get the listener's current certificate", i)
 			}
-			c, want = tc, "https"
+			c = tc
+			want = "https"
 		}
 		clients = append(clients, client{c, bufio.NewReader(c), want})
 		for j, k := range clients {

@@ -68,7 +68,8 @@ func (engine subject) TestNoRetryAfterClientDisconnects(t *testing.T) {
 				}
 				t.Run(how+" in "+name+" for "+client, func(t *testing.T) {
 					t.Parallel()
-					began, left := make(chan bool, 10), make(chan bool)
+					began := make(chan bool, 10)
+					left := make(chan bool)
 					nodes, runs := countingNodes(t, began, then(left))
 					p := engine.start(t, func(s *Setup) {
 						s.Pool.Protocol = protocol

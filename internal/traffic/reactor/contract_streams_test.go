@@ -28,7 +28,8 @@ func (engine subject) TestEventStreamsFollowTheirOwner(t *testing.T) {
 			}
 			f := fleet{proxy: engine.start(t, func(s *Setup) {
 				useOwners(s, 500)
-				s.Pool.Protocol, s.Pace.Paused = protocol, true
+				s.Pool.Protocol = protocol
+				s.Pace.Paused = true
 			}, node("A"), node("B"))}
 			c := client(t)
 			watch := func() io.ReadCloser {

@@ -258,7 +258,8 @@ func (engine subject) TestNodeResetDoesNotAffectOtherConnections(t *testing.T) {
 
 // trusting makes a listener accept PROXY headers from the loopback network.
 func trusting(s *Setup) {
-	s.Listener.ProxyProtocol, s.Listener.Trust = true, []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
+	s.Listener.ProxyProtocol = true
+	s.Listener.Trust = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")}
 }
 
 func (engine subject) TestProxyHeaderSetsClientAndIsForwarded(t *testing.T) {
@@ -299,7 +300,7 @@ func (engine subject) TestProxyHeaderSetsClientAndIsForwarded(t *testing.T) {
 		if got, err := io.ReadAll(c); err != nil || string(got) != "hello" {
 			t.Fatalf("PROXY version %d: echo = %q, %v; want \"hello\"", version, got, err)
 		}
-		if h := <-heads; h.Version != version || h.Src != in.Src || h.Dst != in.Dst || version == 2 && h.TLVs != in.TLVs {
+		if h := <-heads; h.Version != version || h.Src != in.Src || h.Dst != in.Dst || (version == 2 && h.TLVs != in.TLVs) {
 			t.Errorf("the node got the PROXY header %+v, want version %d with the addresses (and for version 2 the TLVs) of %+v", h, version, in)
 		}
 		if r := p.Wait(1); string(r.Key) != "vpce@192.0.2.7" || r.Client.String() != "192.0.2.7" || r.BytesIn != 5 {

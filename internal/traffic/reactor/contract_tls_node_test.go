@@ -57,7 +57,8 @@ func (engine subject) TestNodesUnderTLSAreVerifiedAndSessionsResume(t *testing.T
 	node := func(w http.ResponseWriter, r *http.Request) {
 		fmt.Fprintf(w, "%s %s %q resumed %v, %s", r.Proto, r.Host, r.TLS.ServerName, r.TLS.DidResume, r.Header.Get("X-Forwarded-Proto"))
 	}
-	byIP, byName := secureNode(t, serverTLS(ca.Issue(t, nil, "127.0.0.1")), node), secureNode(t, serverTLS(ca.Issue(t, nil, "app.internal")), node)
+	byIP := secureNode(t, serverTLS(ca.Issue(t, nil, "127.0.0.1")), node)
+	byName := secureNode(t, serverTLS(ca.Issue(t, nil, "app.internal")), node)
 	for _, c := range []struct {
 		addr, name, want string
 		protocol         core.NodeProtocol
@@ -67,7 +68,8 @@ func (engine subject) TestNodesUnderTLSAreVerifiedAndSessionsResume(t *testing.T
 		{byName, "app.internal", `HTTP/2.0 shop "app.internal" resumed %v, http`, core.ProtocolH2C},
 	} {
 		p := engine.start(t, func(s *Setup) {
-			s.Pool.TLS, s.Pool.Protocol = trust(ca, 1), c.protocol
+			s.Pool.TLS = trust(ca, 1)
+			s.Pool.Protocol = c.protocol
 			s.Pool.TLS.ServerName = c.name
 			s.Pool.IdleConns, s.Pool.IdleTimeout = 0, 1 // no connection is used twice
 		}, c.addr)
@@ -188,7 +190,8 @@ func (engine subject) TestClientCertificateIsSentToNodeOrReportedMissing(t *test
 	own := ca.Issue(t, nil, "balancer")
 	p = engine.start(t, func(s *Setup) {
 		s.Pool.TLS = trust(ca, 2)
-		s.Pool.TLS.Cert, s.Pool.TLS.Key = own.PEM, core.Secret(own.KeyPEM)
+		s.Pool.TLS.Cert = own.PEM
+		s.Pool.TLS.Key = core.Secret(own.KeyPEM)
 	}, node)
 	if status, body := p.getOnce(); status != 200 || body != "balancer" {
 		t.Errorf("with a client certificate: got %d %q, want 200 \"balancer\"", status, body)
@@ -199,7 +202,10 @@ func (engine subject) TestNodeTLSChangeAppliesToIdleConnections(t *testing.T) {
 	ca := pkitest.New(t, "ca")
 	node := secureNode(t, serverTLS(ca.Issue(t, nil, "127.0.0.1")), func(w http.ResponseWriter, _ *http.Request) {})
 	for _, protocol := range []core.NodeProtocol{core.ProtocolHTTP1, core.ProtocolH2C} {
-		p := engine.start(t, func(s *Setup) { s.Pool.TLS, s.Pool.Protocol = trust(ca, 1), protocol }, node)
+		p := engine.start(t, func(s *Setup) {
+			s.Pool.TLS = trust(ca, 1)
+			s.Pool.Protocol = protocol
+		}, node)
 		if status, _ := p.getOnce(); status != 200 {
 			t.Fatalf("GET before the change: status %d, want 200", status)
 		}

@@ -25,7 +25,7 @@ func (engine subject) TestClearTextOnTLSPortGetsErrorReply(t *testing.T) {
 	} {
 		_, br := p.Send(c.send)
 		res, body := ReadAnswer(t, br, c.method)
-		if res.StatusCode != 400 || !res.Close || c.method != "HEAD" && !strings.Contains(body, "plain HTTP request was sent to HTTPS port") {
+		if res.StatusCode != 400 || !res.Close || (c.method != "HEAD" && !strings.Contains(body, "plain HTTP request was sent to HTTPS port")) {
 			t.Errorf("clear-text %s: got %d %q, close %v; want 400 with an explanation, and close", c.method, res.StatusCode, body, res.Close)
 		}
 		Ended(t, br)
@@ -81,7 +81,8 @@ func (engine subject) TestNodeReceivesClientTLSDetails(t *testing.T) {
 		{"a certificate", &tls.Config{Certificates: []tls.Certificate{cert}, ClientSessionCache: sessions}, "\x07\x00\x00\x00\x00" + v13 + name},
 		{"certificate from a resumed session", &tls.Config{Certificates: []tls.Certificate{cert}, ClientSessionCache: sessions}, "\x05\x00\x00\x00\x00" + v13 + name},
 	} {
-		c.conf.InsecureSkipVerify, c.conf.ServerName = true, "localhost"
+		c.conf.InsecureSkipVerify = true
+		c.conf.ServerName = "localhost"
 		conn := tls.Client(p.Dial(), c.conf)
 		io.WriteString(conn, CRLF("GET / HTTP/1.1", "Host: h"))
 		if res, _ := ReadAnswer(t, bufio.NewReader(conn), "GET"); res.StatusCode != 204 {

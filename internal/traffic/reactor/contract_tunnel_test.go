@@ -41,7 +41,8 @@ func (engine subject) TestWebSocketsPassThrough(t *testing.T) {
 				s.TLS = &tls.Config{Certificates: []tls.Certificate{cert}}
 			}
 		}, n)
-		url, hc := "ws://"+p.Addr+"/chat", Client(t)
+		url := "ws://" + p.Addr + "/chat"
+		hc := Client(t)
 		if secure {
 			url = "wss://" + p.Addr + "/chat"
 			hc.Transport.(*http.Transport).TLSClientConfig = &tls.Config{InsecureSkipVerify: true}

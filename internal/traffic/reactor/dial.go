@@ -77,13 +77,18 @@ var (
 // dial connects to the node of the exchange's attempt. It continues in dialDone or dialFailed.
 func (l *loop) dial(ex *exchange, conns *idleConns) {
 	d := ex.ownDial()
-	d.conns, d.http2 = conns, ex.HTTP2()
+	d.conns = conns
+	d.http2 = ex.HTTP2()
 	l.startDial(d)
 }
 
 func (ex *exchange) ownDial() *dialing {
 	d := &ex.dialing
-	d.exchange, d.client, d.node, d.settings, d.attempt = ex, ex.client, &ex.node, ex.Settings(), &ex.Attempt
+	d.exchange = ex
+	d.client = ex.client
+	d.node = &ex.node
+	d.settings = ex.Settings()
+	d.attempt = &ex.Attempt
 	return d
 }
 
@@ -93,7 +98,8 @@ func (l *loop) startDial(d *dialing) {
 	d.current = 0
 	d.began = l.now
 	d.deadline = 0
-	d.fault, d.err = core.NoFault, nil
+	d.fault = core.NoFault
+	d.err = nil
 	d.parkedAt = 0
 	d.confirmation = noConfirmation
 	if d.settings.ConnectTimeout > 0 {
@@ -221,7 +227,8 @@ func (l *loop) dialNext(d *dialing) {
 // addError records err unless an earlier error is already recorded.
 func (d *dialing) addError(f core.Fault, err error) {
 	if d.err == nil {
-		d.fault, d.err = f, err
+		d.fault = f
+		d.err = err
 	}
 }
 
@@ -252,10 +259,16 @@ func (l *loop) connect(d *dialing) {
 func (l *loop) addNode(d *dialing, fd int32, b *bridge) *conn {
 	node := l.slab.take()
 	l.engine.descriptors.open.Add(1)
-	node.fd, node.toNode, node.state, node.created = fd, true, connecting, l.now
-	node.exchange, node.tunnel, *d.node = d.exchange, d.tunnel, node
+	node.fd = fd
+	node.toNode = true
+	node.state = connecting
+	node.created = l.now
+	node.exchange = d.exchange
+	node.tunnel = d.tunnel
+	*d.node = node
 	if b != nil {
-		node.bridged, l.bridges[node.index] = true, b
+		node.bridged = true
+		l.bridges[node.index] = b
 	}
 	// Watch the socket only after connect. Earlier, epoll would report the unconnected socket once
 	// and then nothing more.
@@ -373,7 +386,8 @@ func (l *loop) endDial(d *dialing) {
 		*d.phase = phaseConnecting
 	}
 	if d.conns != nil && d.conns.dial == d {
-		d.conns.dial, l.waitersDue = nil, true
+		d.conns.dial = nil
+		l.waitersDue = true
 	}
 	if len(d.addrs) > 1 {
 		l.closeAside(d)
@@ -399,7 +413,8 @@ func dialingOf(c *conn) *dialing {
 func (e *Engine) Dial(ctx context.Context, addr string, settings *core.PoolSettings) (net.Conn, core.Fault, error) {
 	network := "tcp"
 	if path, ok := strings.CutPrefix(addr, "unix:"); ok {
-		network, addr = "unix", path
+		network = "unix"
+		addr = path
 	}
 	var c net.Conn
 	var err error

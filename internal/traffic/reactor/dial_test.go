@@ -51,7 +51,9 @@ func (s *testLoop) clients(n int, first string) (all []*fakeFD) {
 }
 
 func (f *fakeFD) finishConnect(errno syscall.Errno) {
-	f.connecting, f.connectErrno, f.changed = false, errno, true
+	f.connecting = false
+	f.connectErrno = errno
+	f.changed = true
 }
 
 // framesToNode returns the number of frames of a type that the loop has sent.
@@ -79,7 +81,10 @@ func TestAForbiddenAddressIsNotDialled(t *testing.T) {
 				t.Errorf("node %s: %d dials, response %q, record %+v; want no dial, and 502 node_forbidden with a cause but without the address in the response",
 					addr, len(s.dialled), c.out, r)
 			}
-			s.changePool(func(p *core.PoolView) { p.Settings.AllowLinkLocal, p.Nodes[0].Live = true, &core.Live{} })
+			s.changePool(func(p *core.PoolView) {
+				p.Settings.AllowLinkLocal = true
+				p.Nodes[0].Live = &core.Live{}
+			})
 			if s.client(1<<20, getRequest); len(s.dialled) != 1 {
 				t.Errorf("node %s with AllowLinkLocal: %d dials, want 1", addr, len(s.dialled))
 			}
@@ -121,7 +126,10 @@ func TestOldOrLongIdleConnectionsAreNotReused(t *testing.T) {
 }
 
 func TestIdleConnectionsAreLimitedAndClosedWithTheirNode(t *testing.T) {
-	s := newTestLoop(t, func(set *setup) { set.pool.IdleConns, set.pool.IdleTimeout = 3, time.Hour }, oneNode)
+	s := newTestLoop(t, func(set *setup) {
+		set.pool.IdleConns = 3
+		set.pool.IdleTimeout = time.Hour
+	}, oneNode)
 	s.clients(5, getRequest)
 	for _, n := range s.dialled {
 		n.receive([]byte(noContent))
@@ -184,7 +192,8 @@ func TestWaitingForAnOwnerHasLimits(t *testing.T) {
 	for name, change := range map[string]func(*setup){"HTTP": nil, "TCP": serveTCP} {
 		s := newTestLoop(t, change, oneNode, otherNode)
 		s.changePool(func(p *core.PoolView) {
-			p.Table.Policy.Owner, p.Table.Policy.HoldFor = core.Available, 2*time.Second
+			p.Table.Policy.Owner = core.Available
+			p.Table.Policy.HoldFor = 2 * time.Second
 		})
 		s.live().BackoffUntil.Store(never)
 		want := func(when string, parked, ended int) {
@@ -278,8 +287,10 @@ func TestRequestsWaitWhileAMajorityIsAwaited(t *testing.T) {
 		s := newTestLoop(t, change, oneNode)
 		setAwaits := func(awaits bool) {
 			s.changePool(func(p *core.PoolView) {
-				p.Table.Policy.Owner, p.Table.Policy.HoldFor = core.Strict, 0
-				p.Minority, p.AwaitsMajority = awaits, awaits
+				p.Table.Policy.Owner = core.Strict
+				p.Table.Policy.HoldFor = 0
+				p.Minority = awaits
+				p.AwaitsMajority = awaits
 			})
 		}
 		setAwaits(true)

@@ -101,7 +101,7 @@ func (l *loop) cancelCost(st *stream) time.Duration {
 func (l *loop) countAbuse(c *conn, why h2.Error) {
 	kind := otherAbuse
 	for k := range abuseKinds {
-		if abuses[k].text == why.Text || k == headerTable && why == h2.ErrTableSize {
+		if abuses[k].text == why.Text || (k == headerTable && why == h2.ErrTableSize) {
 			kind = k
 		}
 	}

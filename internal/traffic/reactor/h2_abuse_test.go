@@ -47,7 +47,8 @@ func TestEachMisbehaviourGetsItsGoAwayAndItsCounter(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSessionLoop(t, h2Nodes)
-			c, other := s.connect(windowOf(0)), s.connect()
+			c := s.connect(windowOf(0))
+			other := s.connect()
 			c.AllowIllegalWrites = true
 			c.request("POST", "/open")
 			node := s.atNode("/open").respond(numbered(1 << 18))
@@ -157,7 +158,8 @@ func TestIncompleteFieldBlockTimesOut(t *testing.T) {
 func TestClientThatNeverReadsIsBoundedAndDisconnected(t *testing.T) {
 	s := newSessionLoop(t, nil)
 	c := s.connect()
-	c.stopped, c.fd.window = true, 0
+	c.stopped = true
+	c.fd.window = 0
 	for range 100 {
 		for range 100 {
 			c.request("HEAD", "/not valid") // the reply needs no window

@@ -31,10 +31,12 @@ func TestUrgentDownloadStarvesNoStream(t *testing.T) {
 		c := s.connect(windowOf(1 << 30))
 		c.allow(1 << 30)
 		ws, wsNode := s.openWebSocket(c)
-		download, second := c.request("GET", "/1", "priority", priority), c.request("GET", "/2", "priority", priority)
+		download := c.request("GET", "/1", "priority", priority)
+		second := c.request("GET", "/2", "priority", priority)
 		image := c.request("GET", "/image", "priority", "u=7")
 		s.settle()
-		c.stopped, c.fd.window = true, 32<<10
+		c.stopped = true
+		c.fd.window = 32 << 10
 		s.node(1).receive(withLength(make([]byte, 8<<20)))
 		s.node(2).receive(withLength(make([]byte, 8<<20)))
 		s.settle()
@@ -97,7 +99,8 @@ func TestUploadMayWaitWhileItsSessionSendsOthers(t *testing.T) {
 	for rate, status := range map[int]string{0: "408", 100: "408", 2000: "200"} {
 		s := newSessionLoop(t, func(set *setup) { set.listener.MinBodyRate = 1000 })
 		c := s.connect()
-		waiting, other := c.request("POST", "/waiting", "content-length", "2"), c.call("/other")
+		waiting := c.request("POST", "/waiting", "content-length", "2")
+		other := c.call("/other")
 		for range 20 {
 			other.unsent = numbered(rate)
 			s.pass(time.Second)
@@ -114,7 +117,8 @@ func TestUploadMayWaitWhileItsSessionSendsOthers(t *testing.T) {
 }
 
 func TestContentLengthAndTrailersBothReachAnHTTP2Client(t *testing.T) {
-	s, body := newSessionLoop(t, h2Nodes), numbered(100_000)
+	s := newSessionLoop(t, h2Nodes)
+	body := numbered(100_000)
 	c := s.connect()
 	for _, trailers := range [][]string{nil, {"sum", "1"}} {
 		st := c.request("GET", "/", "te", "trailers")
@@ -134,7 +138,10 @@ func TestContentLengthAndTrailersBothReachAnHTTP2Client(t *testing.T) {
 
 func TestUnusedSessionIsNotAbuse(t *testing.T) {
 	for first, want := range map[string]uint64{"": 0, h2.Preface[:5]: 1} {
-		s := newSessionLoop(t, func(set *setup) { set.listener.HTTP2Only, set.listener.IdleTimeout = true, time.Minute })
+		s := newSessionLoop(t, func(set *setup) {
+			set.listener.HTTP2Only = true
+			set.listener.IdleTimeout = time.Minute
+		})
 		c := s.client(1<<20, first)
 		s.pass(10 * time.Second)
 		if got := s.loop.engine.Abuses()["protocol_error"]; got != want || !c.closed {

@@ -30,7 +30,8 @@ func (l *loop) handleFrames(s *session, b []byte) ([]byte, error) {
 		} else if n < len(h2.Preface) {
 			return b, nil
 		}
-		s.needsPreface, b = false, b[n:]
+		s.needsPreface = false
+		b = b[n:]
 	}
 	for {
 		var f h2.Frame
@@ -49,10 +50,10 @@ func (l *loop) handleFrames(s *session, b []byte) ([]byte, error) {
 }
 
 func (l *loop) handleFrame(s *session, f *h2.Frame) error {
-	if (s.block != nil) != (f.Type == h2.Continuation) || s.block != nil && f.Stream != s.blockStream {
+	if (s.block != nil) != (f.Type == h2.Continuation) || (s.block != nil && f.Stream != s.blockStream) {
 		return protocolError("interrupted field block or unexpected CONTINUATION frame")
 	}
-	needsStream := f.Type == h2.Data || f.Type == h2.RSTStream || f.Type == h2.WindowUpdate && f.Stream != 0
+	needsStream := f.Type == h2.Data || f.Type == h2.RSTStream || (f.Type == h2.WindowUpdate && f.Stream != 0)
 	if needsStream && (f.Stream > s.lastStream || f.Stream%2 == 0) {
 		return protocolError("frame on a stream that was never opened")
 	}
@@ -92,9 +93,10 @@ func (l *loop) onData(s *session, f *h2.Frame) error {
 	s.recvWindow -= int32(f.Size)
 	l.openSessionWindow(s)
 	st, _ := s.find(f.Stream)
-	n, ends := int64(len(f.Payload)), f.Flags&h2.EndStream != 0
+	n := int64(len(f.Payload))
+	ends := f.Flags&h2.EndStream != 0
 	switch {
-	case n == 0 && (!ends || st == nil && f.Stream <= s.lastReset):
+	case n == 0 && (!ends || (st == nil && f.Stream <= s.lastReset)):
 		if err := l.wasted(s, emptyFrames); err != nil || st == nil {
 			return err
 		}
@@ -106,11 +108,12 @@ func (l *loop) onData(s *session, f *h2.Frame) error {
 		return l.refuseStream(s, f.Stream, h2.StreamClosed, h2.Malformed("DATA frame after the end of the stream"))
 	case int32(f.Size) > st.recvWindow:
 		return l.refuseStream(s, f.Stream, h2.FlowControlError, h2.Malformed("DATA frame exceeds the flow-control window"))
-	case !st.hasHead || st.length >= 0 && (n > st.length || ends && n < st.length):
+	case !st.hasHead || (st.length >= 0 && (n > st.length || (ends && n < st.length))):
 		return l.refuseStream(s, f.Stream, h2.ProtocolError, errWrongLength)
 	}
 	st.recvWindow -= int32(f.Size)
-	if l.takeData(st, f.Payload); ends {
+	l.takeData(st, f.Payload)
+	if ends {
 		l.takeEnd(st, nil)
 	} else if f.Size > len(f.Payload) {
 		l.openWindow(st) // padding uses the window but is never read
@@ -125,9 +128,10 @@ func (l *loop) onData(s *session, f *h2.Frame) error {
 func (l *loop) openSessionWindow(s *session) {
 	const maxSilence, minUpdate = time.Second, 4 << 10
 	used := sessionWindow - s.recvWindow
-	if used > sessionWindow/2 || used >= minUpdate && s.frames == nil && l.now.Sub(s.lastProgress) >= maxSilence {
+	if used > sessionWindow/2 || (used >= minUpdate && s.frames == nil && l.now.Sub(s.lastProgress) >= maxSilence) {
 		out := l.framesOf(s, controlRoom)
-		out.B, s.recvWindow = h2.AppendWindowUpdate(out.B, 0, int(used)), sessionWindow
+		out.B = h2.AppendWindowUpdate(out.B, 0, int(used))
+		s.recvWindow = sessionWindow
 	}
 }
 
@@ -139,7 +143,9 @@ func (l *loop) onHeaders(s *session, f *h2.Frame) error {
 		limit = headLimit(s.conn.settings(l.engine.opts.Snapshot.Load()))
 	}
 	if f.Type == h2.Headers {
-		s.blockStream, s.blockEnds, s.blockBegan = f.Stream, f.Flags&h2.EndStream != 0, l.now
+		s.blockStream = f.Stream
+		s.blockEnds = f.Flags&h2.EndStream != 0
+		s.blockBegan = l.now
 	}
 	block := f.Payload
 	if complete := f.Flags&h2.EndHeaders != 0; !complete || s.block != nil {
@@ -152,13 +158,14 @@ func (l *loop) onHeaders(s *session, f *h2.Frame) error {
 			return l.wasted(s, continuations)
 		}
 		defer l.buffers.Put(s.block)
-		block, s.block = s.block.B, nil
+		block = s.block.B
+		s.block = nil
 	}
 	if err := l.blocks.Decode(&s.table, block, limit); err != nil {
 		return err
 	}
 	switch st, _ := s.find(f.Stream); {
-	case f.Stream%2 == 0 || f.Stream > s.lastStream && s.conn.toNode:
+	case f.Stream%2 == 0 || (f.Stream > s.lastStream && s.conn.toNode):
 		return protocolError("only clients may open streams, and only with odd IDs")
 	case f.Stream > s.lastStream:
 		return l.onRequest(s, f.Stream)
@@ -217,7 +224,8 @@ func (l *loop) refuseStream(s *session, id uint32, code h2.Code, why error) erro
 
 func (l *loop) sendReset(s *session, id uint32, code h2.Code) {
 	out := l.framesOf(s, controlRoom)
-	out.B, s.lastReset = h2.AppendReset(out.B, id, code), max(s.lastReset, id)
+	out.B = h2.AppendReset(out.B, id, code)
+	s.lastReset = max(s.lastReset, id)
 }
 
 func (l *loop) onSettings(s *session, f *h2.Frame) error {
@@ -256,7 +264,8 @@ func (l *loop) onSettings(s *session, f *h2.Frame) error {
 }
 
 func (l *loop) onWindowUpdate(s *session, f *h2.Frame) error {
-	st, increment := &s.stream, int64(h2.Uint31(f.Payload))
+	st := &s.stream
+	increment := int64(h2.Uint31(f.Payload))
 	if f.Stream != 0 {
 		if st, _ = s.find(f.Stream); st == nil {
 			return nil

@@ -204,7 +204,8 @@ func TestCallTrailersArriveWhole(t *testing.T) {
 }
 
 func TestCallMayBeReadSlowly(t *testing.T) {
-	s, body := newSessionLoop(t, func(set *setup) { set.listener.MinBodyRate = 1000 }), numbered(1<<20)
+	s := newSessionLoop(t, func(set *setup) { set.listener.MinBodyRate = 1000 })
+	body := numbered(1 << 20)
 	call := s.connect().call("/").finish(nil)
 	s.atNode("/").head(false, ":status", "200").finish(body, "grpc-status", "0")
 	call.paused = true
@@ -217,7 +218,9 @@ func TestCallEndsUnavailableWhenItsNodeDies(t *testing.T) {
 	for _, die := range []func(*fakeFD){(*fakeFD).receiveEOF, (*fakeFD).receiveReset} {
 		s := newSessionLoop(t, nil)
 		c := s.connect()
-		answered, old, waiting := c.call("/answered"), c.call("/old"), c.call("/waiting")
+		answered := c.call("/answered")
+		old := c.call("/old")
+		waiting := c.call("/waiting")
 		s.atNode("/old").head(false, ":status", "200")
 		s.pass(3 * sweepEvery)
 		s.atNode("/answered").head(false, ":status", "200").unsent = []byte("one")

@@ -72,7 +72,10 @@ func (s *testLoop) openDescriptors() (n int) {
 
 func TestStreamsLeaveDescriptorsForOtherClients(t *testing.T) {
 	const limit = 256
-	s := newSessionLoop(t, func(set *setup) { set.listener.IdleTimeout, set.pool.HeadTimeout = time.Hour, time.Hour })
+	s := newSessionLoop(t, func(set *setup) {
+		set.listener.IdleTimeout = time.Hour
+		set.pool.HeadTimeout = time.Hour
+	})
 	s.loop.engine.opts.Log = slog.New(slog.DiscardHandler)
 	s.loop.engine.descriptors.setLimit(limit, 1)
 	for range 10 {
@@ -81,7 +84,7 @@ func TestStreamsLeaveDescriptorsForOtherClients(t *testing.T) {
 			c.request("GET", "/")
 		}
 		s.settle()
-		if first, last := c.streams[0], c.streams[defaultStreamLimit-1]; first.heads != nil || len(s.peers) > 1 && last.field(":status") != "503" {
+		if first, last := c.streams[0], c.streams[defaultStreamLimit-1]; first.heads != nil || (len(s.peers) > 1 && last.field(":status") != "503") {
 			t.Fatalf("want a session's first stream to be forwarded, and its last to get 503 from the second session on; got\n%v\n%v", first, last)
 		}
 	}
@@ -164,7 +167,8 @@ func TestStalledStreamsStayWithinTheMemoryLimit(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newSessionLoop(t, nil)
-			s.loop.engine.opts.StreamMemory, s.loop.memory.checkFrom = limit, 0
+			s.loop.engine.opts.StreamMemory = limit
+			s.loop.memory.checkFrom = 0
 			modest := s.connect()
 			slow := modest.call("/slow")
 			slow.paused = true
@@ -197,7 +201,8 @@ func TestStalledStreamsStayWithinTheMemoryLimit(t *testing.T) {
 
 func TestStreamsAreRefusedWhileTheirMemoryIsFull(t *testing.T) {
 	s := newSessionLoop(t, nil)
-	s.loop.engine.opts.StreamMemory, s.loop.memory.checkFrom = 64*silentStream, 0
+	s.loop.engine.opts.StreamMemory = 64 * silentStream
+	s.loop.memory.checkFrom = 0
 	c := s.connect()
 	for range 100 {
 		c.call("/")

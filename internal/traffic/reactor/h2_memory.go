@@ -106,7 +106,9 @@ func (l *loop) recheckStreamMemory() {
 // checkStreamMemory measures the loop's streams, and resets some if all loops together are above
 // the limit.
 func (l *loop) checkStreamMemory() {
-	m, limit, loops := &l.memory, l.engine.opts.StreamMemory, int64(len(l.engine.loops))
+	m := &l.memory
+	limit := l.engine.opts.StreamMemory
+	loops := int64(len(l.engine.loops))
 	if limit == 0 {
 		m.checkFrom = math.MaxInt64
 		return
@@ -118,7 +120,8 @@ func (l *loop) checkStreamMemory() {
 		m.held.Add(-l.shedStreams(min(total-target, held-target/loops), most)) // a loop may keep its share
 		total = l.engine.heldByStreams()
 	}
-	m.full, m.checkedAt = total > limit/8*7, l.now
+	m.full = total > limit/8*7
+	m.checkedAt = l.now
 	m.checkFrom = l.buffers.Issued + max((limit/8*7-total)/2, limit/32)/loops
 }
 
@@ -131,7 +134,8 @@ func (m *streamMemory) measure() (sum, most int64) {
 		if st.err == nil { // a broken stream is about to close
 			n := st.memory()
 			st.session.memory += n
-			sum, most = sum+n, max(most, st.session.memory)
+			sum = sum + n
+			most = max(most, st.session.memory)
 		}
 	}
 	return sum, most
@@ -147,7 +151,8 @@ func (l *loop) shedStreams(want, most int64) (freed int64) {
 				continue
 			}
 			if n := st.memory(); n > 2*silentStream {
-				s.memory, freed = s.memory-n, freed+n
+				s.memory = s.memory - n
+				freed = freed + n
 				l.warnOfStreamMemory(s)
 				l.sendReset(s, st.sender.Stream, h2.EnhanceYourCalm)
 				l.breakStream(st, errStreamMemory)

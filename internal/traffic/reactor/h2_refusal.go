@@ -52,6 +52,8 @@ func explainRefusal(r *core.Record, client *conn) {
 		return
 	}
 	if reply := refusalOf(cause); reply.Status != 0 {
-		r.Status, r.Reason, r.Cause = cmp.Or(r.Status, reply.Status), reply.Code, reply.Text
+		r.Status = cmp.Or(r.Status, reply.Status)
+		r.Reason = reply.Code
+		r.Cause = reply.Text
 	}
 }

@@ -28,7 +28,8 @@ func (l *loop) resumeStreams(s *session) {
 	var last *conn // the stream last chosen by priority, if not yet refilled
 	for s.room() > 0 {
 		urgent, oldest := s.waitingStreams()
-		before, fair := s.dataSent, false
+		before := s.dataSent
+		fair := false
 		switch {
 		case urgent == nil:
 			return
@@ -74,7 +75,7 @@ func (s *session) waitingStreams() (urgent, oldest *stream) {
 
 // goesBefore reports whether a stream has priority over an older one (RFC 9218, 10).
 func (st *stream) goesBefore(older *stream) bool {
-	return st.urgency < older.urgency || st.urgency == older.urgency && st.urgency.Incremental() && st.wroteBefore(older)
+	return st.urgency < older.urgency || (st.urgency == older.urgency && st.urgency.Incremental() && st.wroteBefore(older))
 }
 
 func (st *stream) wroteBefore(other *stream) bool { return st.lastWrite-other.lastWrite < 0 }

@@ -96,7 +96,8 @@ const (
 func (l *loop) newSession(c *conn, settings ...h2.Setting) *session {
 	s := &session{firstWindow: clientWindow, initialWindow: h2.DefaultWindow, maxStreams: math.MaxInt32, lastTaken: h2.MaxStream, began: l.now, idleSince: l.now}
 	s.stream = stream{session: s, conn: c, sendWindow: h2.DefaultWindow, recvWindow: sessionWindow}
-	c.stream, c.state = &s.stream, multiplexing
+	c.stream = &s.stream
+	c.state = multiplexing
 	if l.frameBuf == nil {
 		l.frameBuf = make([]byte, readBufSize)
 	}
@@ -172,7 +173,7 @@ func (l *loop) markDirty(s *session) {
 // room returns how many bytes of DATA the session can accept now.
 func (s *session) room() int {
 	c := s.conn
-	if c == nil || s.err != nil || c.writeBlocked() && !c.inOutbox {
+	if c == nil || s.err != nil || (c.writeBlocked() && !c.inOutbox) {
 		return 0
 	}
 	waiting := c.unsent()
@@ -271,7 +272,8 @@ func (l *loop) armSession(s *session) {
 }
 
 func (l *loop) sessionTimeout(s *session) {
-	if l.markDirty(s); len(s.streams) == 0 {
+	l.markDirty(s)
+	if len(s.streams) == 0 {
 		s.streams = nil
 	}
 	switch c := s.conn; {
@@ -291,7 +293,8 @@ func (l *loop) stopNewStreams(s *session) {
 		return
 	}
 	s.lastTaken = min(s.lastStream, h2.MaxStream-1)
-	if l.markDirty(s); s.conn.toNode {
+	l.markDirty(s)
+	if s.conn.toNode {
 		s.conn.idleConns.removeSession(s)
 		return
 	}
@@ -300,7 +303,8 @@ func (l *loop) stopNewStreams(s *session) {
 }
 
 func (l *loop) failSession(s *session, why h2.Error) {
-	c, last := s.conn, min(s.lastStream, s.lastTaken)
+	c := s.conn
+	last := min(s.lastStream, s.lastTaken)
 	if c.toNode {
 		last = 0 // a node opens no streams
 	}
@@ -354,8 +358,12 @@ func (l *loop) endSession(s *session, why error) {
 	if s.conn.toNode {
 		s.conn.idleConns.removeSession(s)
 	}
-	s.conn.stream, s.conn.state = nil, lingering
-	s.conn, s.frames, s.block, s.err = nil, nil, nil, why
+	s.conn.stream = nil
+	s.conn.state = lingering
+	s.conn = nil
+	s.frames = nil
+	s.block = nil
+	s.err = why
 }
 
 // find returns the open stream with the given ID and its index in s.streams, or nil if there is

@@ -22,7 +22,8 @@ type nonAllocatingKernel struct{ *fakeLoop }
 func (k nonAllocatingKernel) Wait(events []kernel.Event, _ time.Duration, _ bool) (n int, _ syscall.Errno) {
 	for _, f := range k.fds {
 		if f != nil && f.changed {
-			events[n], f.changed = kernel.Event{Events: f.events(), Fd: f.token.Index, Pad: f.token.Gen}, false
+			events[n] = kernel.Event{Events: f.events(), Fd: f.token.Index, Pad: f.token.Gen}
+			f.changed = false
 			n++
 		}
 	}
@@ -37,7 +38,8 @@ func TestStreamsOnBothSidesAllocateNothing(t *testing.T) {
 	}
 	const streams = 16
 	for _, size := range []int{10, 16 << 10} {
-		s, body := newSessionLoop(t, h2Nodes), numbered(size)
+		s := newSessionLoop(t, h2Nodes)
+		body := numbered(size)
 		c := s.connect()
 		c.encoder.SetMaxDynamicTableSize(0) // field blocks are replayed, so they must not change the table
 		c.request("GET", "/")
@@ -51,7 +53,8 @@ func TestStreamsOnBothSidesAllocateNothing(t *testing.T) {
 			st.sendBody()
 			n.open(st.id).head(false, ":status", "200", "content-type", "application/grpc").finish(body, "grpc-status", "0").sendBody()
 		}
-		served, rounds := 0, 0
+		served := 0
+		rounds := 0
 		s.loop.kernel = nonAllocatingKernel{s.loop.kernel.(*fakeLoop)}
 		s.loop.engine.opts.Record = func(r *core.Record) {
 			if r.Status == 200 && !r.Aborted && r.BytesIn == int64(size) && r.BytesOut == int64(size) {
@@ -61,7 +64,10 @@ func TestStreamsOnBothSidesAllocateNothing(t *testing.T) {
 		got := enginetest.Allocations(20, func() {
 			rounds++
 			for _, p := range s.peers {
-				p.fd.in, p.fd.changed, p.fd.out, p.fd.window = p.out.Bytes(), true, p.fd.out[:0], 1<<20
+				p.fd.in = p.out.Bytes()
+				p.fd.changed = true
+				p.fd.out = p.fd.out[:0]
+				p.fd.window = 1 << 20
 				s.turns(2)
 				for b := p.out.Bytes(); len(b) > 0; b = b[h2.HeaderSize+int(binary.BigEndian.Uint16(b[1:])):] {
 					binary.BigEndian.PutUint32(b[5:], h2.Uint31(b[5:])+2*streams)
@@ -91,11 +97,14 @@ func TestAnIdleSessionHoldsAtMost2KiB(t *testing.T) {
 			"user-agent", "Mozilla/5.0 (X11; Linux x86_64) AppleWebKit/537.36 (KHTML, like Gecko) Chrome/140.0.0.0 Safari/537.36",
 			"accept", "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8", "cookie", strings.Repeat("c", 200))
 	}
-	input, fds := append([]byte(h2.Preface), page.out.Bytes()...), make([]fakeFD, 10+sessions)
+	input := append([]byte(h2.Preface), page.out.Bytes()...)
+	fds := make([]fakeFD, 10+sessions)
 	heapWith := func(fds []fakeFD) int {
 		for i := range fds {
 			fd := &fds[i]
-			fd.in, fd.window, s.socket.queue = input, 1<<20, append(s.socket.queue, fd)
+			fd.in = input
+			fd.window = 1 << 20
+			s.socket.queue = append(s.socket.queue, fd)
 			s.settle()
 			fd.out = nil
 		}

@@ -49,7 +49,9 @@ func (l *loop) serveSession(c *conn, input []byte) {
 	}
 	s := l.newSession(c, ours...)
 	s.streamLimit = streamLimit(settings)
-	s.needsPreface, s.idleTimeout, s.sendTimeout = true, settings.IdleTimeout, settings.SendTimeout
+	s.needsPreface = true
+	s.idleTimeout = settings.IdleTimeout
+	s.sendTimeout = settings.SendTimeout
 	if c.listener.draining() {
 		l.startGracefulShutdown(s)
 	}
@@ -80,17 +82,20 @@ func (l *loop) onRequest(s *session, id uint32) error {
 		s.conn.listener.streamLimitReached.Add(1)
 	}
 	st := l.openStream(s, h2.Sender{Stream: id, IsHEAD: head.IsHEAD, Tunnel: head.Tunnel, OurKey: head.OurKey})
-	st.urgency, st.conn.listener = head.Urgency, s.conn.listener
+	st.urgency = head.Urgency
+	st.conn.listener = s.conn.listener
 	l.takeHead(st, &head)
 
 	switch view := l.engine.opts.Snapshot.Load().Listener(s.conn.listener.id); {
 	case view.Retired || view.Name == "":
 		l.startGracefulShutdown(s)
 	default: // a reload may have changed the settings
-		s.idleTimeout, s.sendTimeout = view.Settings.IdleTimeout, view.Settings.SendTimeout
+		s.idleTimeout = view.Settings.IdleTimeout
+		s.sendTimeout = view.Settings.SendTimeout
 		if limit := streamLimit(&view.Settings); limit != s.streamLimit {
 			out := l.framesOf(s, controlRoom)
-			out.B, s.streamLimit = h2.AppendSettings(out.B, h2.Setting{ID: h2.MaxConcurrentStreams, Value: uint32(limit)}), limit
+			out.B = h2.AppendSettings(out.B, h2.Setting{ID: h2.MaxConcurrentStreams, Value: uint32(limit)})
+			s.streamLimit = limit
 		}
 	}
 	s.leave.peakStreams = max(s.leave.peakStreams, len(s.streams))
@@ -122,7 +127,8 @@ func (l *loop) startGracefulShutdown(s *session) {
 func (l *loop) sendFirstGoAway(s *session) {
 	if s.leave.firstGoAwayAt == 0 && s.lastTaken == h2.MaxStream {
 		out := l.framesOf(s, controlRoom)
-		out.B, s.leave.firstGoAwayAt = h2.AppendGoAway(out.B, h2.MaxStream, h2.Error{}), l.now
+		out.B = h2.AppendGoAway(out.B, h2.MaxStream, h2.Error{})
+		s.leave.firstGoAwayAt = l.now
 	}
 }
 

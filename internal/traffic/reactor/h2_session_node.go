@@ -66,7 +66,7 @@ func (l *loop) getStream(conns *idleConns) *conn {
 // stalled reports whether the node has stopped accepting data on a session. With some servers, a
 // single unread body exhausts the connection window.
 func (l *loop) stalled(s *session) bool {
-	return s.conn.unsent() >= maxUnsentReplies || s.hasSettings && s.sendWindow == 0 && l.now.Sub(s.lastData) > 2*s.roundTrip+stalledAfter
+	return s.conn.unsent() >= maxUnsentReplies || (s.hasSettings && s.sendWindow == 0 && l.now.Sub(s.lastData) > 2*s.roundTrip+stalledAfter)
 }
 
 // startNodeSession starts a session on a new node connection and returns its first stream.
@@ -135,11 +135,14 @@ func (st *stream) unprocessed() bool {
 // its home node and uses no retry. It reports whether the request is being resent.
 func (l *loop) resendRefused(ex *exchange) bool {
 	node := ex.node
-	if st := node.stream; !st.unprocessed() || !ex.upload.replayable || ex.resends == maxResends || !st.early && st.session.lastTaken == h2.MaxStream {
+	if st := node.stream; !st.unprocessed() || !ex.upload.replayable || ex.resends == maxResends || (!st.early && st.session.lastTaken == h2.MaxStream) {
 		return false
 	}
 	ex.resends++
-	ex.node, node.exchange, ex.Sent, ex.Reused = nil, nil, false, false
+	ex.node = nil
+	node.exchange = nil
+	ex.Sent = false
+	ex.Reused = false
 	l.close(node)
 	l.restartRequest(ex)
 	l.connectNode(ex, l.input(ex.client))
@@ -154,7 +157,8 @@ func (ex *exchange) explainStream(st *stream, now mono.Time) (core.Fault, error)
 	case malformed:
 		return core.FaultProtocol, st.err
 	case st.unprocessed():
-		ex.Sent, ex.Reused = false, false
+		ex.Sent = false
+		ex.Reused = false
 	case isReset && ex.DeadlineExpired(now): // the client's own reset is in transit
 		if ex.client.isStream() {
 			ex.client.stream.resetCode = uint8(h2.Cancel)
@@ -164,7 +168,8 @@ func (ex *exchange) explainStream(st *stream, now mono.Time) (core.Fault, error)
 	case isReset && h2.Code(reset) == h2.ProtocolError:
 		ex.ResetStatus = http.StatusBadRequest
 	case isReset:
-		ex.ResetStatus, ex.Reused = http.StatusBadGateway, false
+		ex.ResetStatus = http.StatusBadGateway
+		ex.Reused = false
 	}
 	return core.FaultReset, st.err
 }

@@ -67,7 +67,8 @@ func TestRequestsShareOneDialAndItsFailure(t *testing.T) {
 func TestStreamsUnprocessedAtGoAwayAreResent(t *testing.T) {
 	s := newSessionLoop(t, h2Nodes)
 	c := s.connect()
-	taken, left := c.request("POST", "/taken").finish(nil), c.request("POST", "/left")
+	taken := c.request("POST", "/taken").finish(nil)
+	left := c.request("POST", "/left")
 	left.unsent = []byte("half")
 	old := s.atNode("/taken")
 	old.peer.WriteGoAway(old.id, http2.ErrCodeNo, nil)
@@ -100,7 +101,8 @@ func TestAPostIsSentAgainOnlyIfItsNodeDidNotStartIt(t *testing.T) {
 		"malformed":                    {100, func(st *peerStream) { st.head(true, ":status", "200", "a", "b\r\nc: d") }, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, body := newSessionLoop(t, h2Nodes, "192.0.2.12:80"), numbered(tc.size)
+			s := newSessionLoop(t, h2Nodes, "192.0.2.12:80")
+			body := numbered(tc.size)
 			c := s.connect()
 			c.request("GET", "/")
 			s.atNode("/").respond(nil)
@@ -131,10 +133,13 @@ func TestResendsAfterGoAwayAreLimited(t *testing.T) {
 }
 
 func TestCompleteResponseOutlivesItsStreamAndSession(t *testing.T) {
-	s, body := newSessionLoop(t, h2Nodes), numbered(100_000)
+	s := newSessionLoop(t, h2Nodes)
+	body := numbered(100_000)
 	st := s.connect(windowOf(1000)).request("POST", "/")
 	node := s.atNode("/").respond(body)
-	st.paused, node.paused, st.unsent = true, true, body
+	st.paused = true
+	node.paused = true
+	st.unsent = body
 	s.settle()
 	node.sendReset(http2.ErrCodeNo)
 	s.settle()
@@ -163,7 +168,8 @@ func TestUploadResumesAfterControlFramesBlockedIt(t *testing.T) {
 }
 
 func TestLargeUploadIsResentAfterGoAway(t *testing.T) {
-	s, body := newSessionLoop(t, h2Nodes), numbered(1<<20)
+	s := newSessionLoop(t, h2Nodes)
+	body := numbered(1 << 20)
 	c := s.connect()
 	c.request("GET", "/last")
 	last := s.atNode("/last").respond(nil)
@@ -206,7 +212,8 @@ func TestWaitForConnectingSessionsIsNotAConnectTimeout(t *testing.T) {
 	for i := range 10 { // twice the connect timeout
 		s.pass(time.Second)
 		n := s.node(1 + i)
-		n.connecting, n.changed = false, true
+		n.connecting = false
+		n.changed = true
 	}
 	s.settle()
 	if len(s.nodes) != 11 || s.failures() != 0 {

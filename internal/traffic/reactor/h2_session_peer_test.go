@@ -98,7 +98,7 @@ func (s *sessionLoop) atNode(path string) (last *peerStream) {
 // expect checks that st has received a complete response. A nil body matches any body.
 func (s *sessionLoop) expect(st *peerStream, status string, body []byte) {
 	s.t.Helper()
-	if s.settle(); st.field(":status") != status || !st.ended || body != nil && !bytes.Equal(st.body, body) {
+	if s.settle(); st.field(":status") != status || !st.ended || (body != nil && !bytes.Equal(st.body, body)) {
 		s.t.Fatalf("the client has %v; want a complete response with status %s and body %.30q (%d bytes)", st, status, body, len(body))
 	}
 }
@@ -168,7 +168,8 @@ func (s *sessionLoop) newPeer(fd *fakeFD, settings []http2.Setting) *framePeer {
 			p.window = int(setting.Val)
 		}
 	}
-	fd.owner, s.peers = p, append(s.peers, p)
+	fd.owner = p
+	s.peers = append(s.peers, p)
 	return p
 }
 
@@ -177,7 +178,9 @@ func (p *framePeer) open(id uint32) *peerStream {
 		p.t.Fatalf("stream %d was opened after stream %d, want increasing IDs", id, p.lastID)
 	}
 	st := &peerStream{peer: p, id: id, peerWindows: peerWindows{maySend: int(p.settings[http2.SettingInitialWindowSize]), mayGet: p.window}}
-	p.streams, p.byID[id], p.lastID = append(p.streams, st), st, id
+	p.streams = append(p.streams, st)
+	p.byID[id] = st
+	p.lastID = id
 	return st
 }
 
@@ -204,7 +207,9 @@ func (st *peerStream) head(ends bool, fields ...string) *peerStream {
 
 // finish sends the rest of a message, as windows allow.
 func (st *peerStream) finish(body []byte, trailers ...string) *peerStream {
-	st.unsent, st.ends, st.trailers = body, true, trailers
+	st.unsent = body
+	st.ends = true
+	st.trailers = trailers
 	return st
 }
 
@@ -261,7 +266,8 @@ func (p *framePeer) step(read, write int) bool {
 func (p *framePeer) giveBack(id uint32, w *peerWindows) {
 	if w.unread > 0 && !w.paused {
 		p.WriteWindowUpdate(id, uint32(w.unread))
-		w.mayGet, w.unread = w.mayGet+w.unread, 0
+		w.mayGet = w.mayGet + w.unread
+		w.unread = 0
 	}
 }
 
@@ -272,7 +278,8 @@ func (p *framePeer) allow(n int) {
 }
 
 func (st *peerStream) sendBody() {
-	p, padding := st.peer, 0
+	p := st.peer
+	padding := 0
 	if p.padding != nil {
 		padding = 1 + len(p.padding)
 	}
@@ -310,8 +317,9 @@ func (p *framePeer) handle(f http2.Frame) {
 		p.takeBlock(st, f.HeaderBlockFragment(), f.HeadersEnded())
 	case *http2.DataFrame:
 		for _, w := range []*peerWindows{&p.peerWindows, &st.peerWindows} {
-			w.mayGet, w.unread = w.mayGet-int(h.Length), w.unread+int(h.Length)
-			if w.mayGet < 0 && h.Length > 0 && p.acked || st.heads == nil {
+			w.mayGet = w.mayGet - int(h.Length)
+			w.unread = w.unread + int(h.Length)
+			if (w.mayGet < 0 && h.Length > 0 && p.acked) || st.heads == nil {
 				p.t.Fatalf("the loop sent DATA beyond a window or before the head: %v", st)
 			}
 		}
@@ -333,7 +341,8 @@ func (p *framePeer) handle(f http2.Frame) {
 	case *http2.PingFrame:
 		p.pings++
 	case *http2.GoAwayFrame:
-		p.goAways, p.goAwayAfter = append(p.goAways, h2.Error{Code: h2.Code(f.ErrCode), Text: string(f.DebugData())}), f.LastStreamID
+		p.goAways = append(p.goAways, h2.Error{Code: h2.Code(f.ErrCode), Text: string(f.DebugData())})
+		p.goAwayAfter = f.LastStreamID
 	}
 }
 
@@ -346,7 +355,9 @@ func (p *framePeer) takeBlock(st *peerStream, part []byte, complete bool) {
 	if err != nil {
 		p.t.Fatalf("the loop sent an invalid field block: %v", err)
 	}
-	st.heads, st.ended, p.blockIn = append(st.heads, fields), p.blockEnds, nil
+	st.heads = append(st.heads, fields)
+	st.ended = p.blockEnds
+	p.blockIn = nil
 }
 
 // numbered returns n bytes in which no long part repeats.

@@ -57,7 +57,8 @@ func newRandomSessions(t *testing.T, seed int, text []byte) *randomSessions {
 	r := &randomSessions{rnd: rand.New(rand.NewPCG(uint64(seed), 2)), text: text, breaks: seed%2 == 1, h1Nodes: seed%3 == 0,
 		input: map[*fakeFD][]byte{}, leaving: map[*framePeer]uint32{}}
 	r.sessionLoop = newSessionLoop(t, func(set *setup) {
-		l, p := &set.listener, &set.pool
+		l := &set.listener
+		p := &set.pool
 		for _, d := range []*time.Duration{&l.HeadTimeout, &l.IdleTimeout, &l.BodyTimeout, &l.SendTimeout, &p.ConnectTimeout, &p.HeadTimeout, &p.BodyTimeout, &p.IdleTimeout} {
 			*d = time.Hour
 		}
@@ -65,16 +66,21 @@ func newRandomSessions(t *testing.T, seed int, text []byte) *randomSessions {
 			h2Nodes(set)
 		}
 		if seed%5 == 0 {
-			p.MaxInFlight, p.QueueLen, p.QueueTimeout = 2, 100, time.Hour
+			p.MaxInFlight = 2
+			p.QueueLen = 100
+			p.QueueTimeout = time.Hour
 		}
 	}, "192.0.2.12:80")
 	r.nodeWindow = 500 + r.size()
 	r.nodeSettings = []http2.Setting{windowOf(1000 + r.size()), {ID: http2.SettingMaxConcurrentStreams, Val: 1 + r.rnd.Uint32N(10)}, {ID: http2.SettingHeaderTableSize}}
 	for range 3 {
 		c := r.connect(windowOf(1000 + r.size()))
-		c.fd.window, r.clients = 500+r.size(), append(r.clients, c)
+		c.fd.window = 500 + r.size()
+		r.clients = append(r.clients, c)
 	}
-	r.kernel.deterministic, r.kernel.dialsSucceed, r.kernel.rnd = false, !r.breaks, r.rnd
+	r.kernel.deterministic = false
+	r.kernel.dialsSucceed = !r.breaks
+	r.kernel.rnd = r.rnd
 	return r
 }
 
@@ -140,7 +146,8 @@ func (r *randomSessions) start(path string) *randomCall {
 func (r *randomSessions) act() {
 	for _, fd := range r.dialled {
 		if fd.connecting && r.oneIn(3) {
-			fd.connecting, fd.changed = false, true
+			fd.connecting = false
+			fd.changed = true
 		}
 		if r.h1Nodes && !fd.eof && len(fd.out) > 0 {
 			r.serveHTTP1(fd)
@@ -157,7 +164,8 @@ func (r *randomSessions) act() {
 		if p.stopped || r.oneIn(3) {
 			continue
 		}
-		p.frameSize, p.padding = min(300+r.size(), h2.MaxFrame), nil
+		p.frameSize = min(300+r.size(), h2.MaxFrame)
+		p.padding = nil
 		if r.oneIn(5) {
 			p.padding = make([]byte, r.rnd.IntN(256))
 		}
@@ -169,7 +177,8 @@ func (r *randomSessions) act() {
 }
 
 func (r *randomSessions) serveStream(st *peerStream) {
-	call, fields := r.start(st.field(":path")), []string{":status", "200"}
+	call := r.start(st.field(":path"))
+	fields := []string{":status", "200"}
 	if r.oneIn(4) {
 		st.head(false, ":status", "103")
 	}
@@ -198,7 +207,8 @@ func (r *randomSessions) serveHTTP1(fd *fakeFD) {
 	}
 	out := withLength(call.down)
 	if r.oneIn(2) {
-		out, call.trailers = []byte("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n"), []string{"sum", "down"}
+		out = []byte("HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n")
+		call.trailers = []string{"sum", "down"}
 		for chunk := range slices.Chunk(call.down, 100+r.size()) {
 			out = fmt.Appendf(out, "%x\r\n%s\r\n", len(chunk), chunk)
 		}
@@ -206,7 +216,8 @@ func (r *randomSessions) serveHTTP1(fd *fakeFD) {
 	}
 	r.input[fd] = nil
 	if r.breaks && r.oneIn(5) {
-		out, fd.eof = out[:max(0, len(out)-1-r.size())], true
+		out = out[:max(0, len(out)-1-r.size())]
+		fd.eof = true
 	}
 	fd.receive(out)
 }
@@ -240,7 +251,7 @@ func (r *randomSessions) breakOne() {
 
 func (r *randomSessions) check() {
 	exact := func(st *peerStream, want []byte) {
-		if !bytes.HasPrefix(want, st.body) || st.ended && len(st.body) != len(want) {
+		if !bytes.HasPrefix(want, st.body) || (st.ended && len(st.body) != len(want)) {
 			r.t.Errorf("the peer has %v; want a prefix of the %d bytes sent, and all of them if the stream ended", st, len(want))
 		}
 	}
@@ -249,7 +260,7 @@ func (r *randomSessions) check() {
 		if ok {
 			exact(call.peerStream, call.down)
 		}
-		if served := ok && call.ended; !served && !r.breaks || served && (call.trailers != nil) != (call.field("sum") == "down") {
+		if served := ok && call.ended; (!served && !r.breaks) || (served && (call.trailers != nil) != (call.field("sum") == "down")) {
 			r.t.Errorf("the client has %v; want a complete 200 with trailers %q (failures allowed: %v)", call, call.trailers, r.breaks)
 		}
 	}
@@ -264,7 +275,7 @@ func (r *randomSessions) check() {
 		}
 	}
 	r.loop.slab.all(func(c *conn) {
-		if c.isStream() || c.exchange != nil || c.state == multiplexing && c.stream.session.grown != 0 {
+		if c.isStream() || c.exchange != nil || (c.state == multiplexing && c.stream.session.grown != 0) {
 			r.t.Errorf("a stream, exchange or grown window leaked: connection %+v, stream %+v", c, c.stream)
 		}
 	})

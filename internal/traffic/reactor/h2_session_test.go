@@ -25,7 +25,8 @@ func (p *framePeer) call(path string) *peerStream {
 }
 
 func TestUnreadUploadDoesNotBlockOtherStreams(t *testing.T) {
-	s, body := newSessionLoop(t, nil), numbered(2<<20)
+	s := newSessionLoop(t, nil)
+	body := numbered(2 << 20)
 	c := s.connect()
 	s.nodeWindow = 1000
 	stuck := c.request("POST", "/stuck").finish(body)
@@ -90,10 +91,14 @@ func TestIdleGRPCCallDoesNotTimeOut(t *testing.T) {
 }
 
 func TestSlowStreamBuffersOneWindowAndBlocksNoOther(t *testing.T) {
-	s, body := newSessionLoop(t, h2Nodes), numbered(1<<20)
+	s := newSessionLoop(t, h2Nodes)
+	body := numbered(1 << 20)
 	c := s.connect(windowOf(20_000))
-	slow, never, fast := c.request("GET", "/slow"), c.request("GET", "/never"), c.request("GET", "/fast")
-	slow.paused, never.paused = true, true
+	slow := c.request("GET", "/slow")
+	never := c.request("GET", "/never")
+	fast := c.request("GET", "/fast")
+	slow.paused = true
+	never.paused = true
 	source := s.atNode("/slow").respond(body)
 	s.atNode("/never").respond(body)
 	s.atNode("/fast").respond(body)
@@ -116,7 +121,8 @@ func TestMinimumRateAppliesToSessionSocket(t *testing.T) {
 		c.allow(1 << 20)
 		st := c.request("GET", "/")
 		s.settle()
-		c.stopped, c.fd.window = true, 10_000
+		c.stopped = true
+		c.fd.window = 10_000
 		s.node(0).receive(withLength(body))
 		for range 100 {
 			s.pass(time.Second)
@@ -185,7 +191,8 @@ func TestConnectionWindowIsSharedByPriority(t *testing.T) {
 		s := newSessionLoop(t, nil)
 		c := s.connect(windowOf(1 << 20))
 		c.paused = true
-		first, second := c.request("GET", "/1", "priority", tc.first), c.request("GET", "/2", "priority", tc.second)
+		first := c.request("GET", "/1", "priority", tc.first)
+		second := c.request("GET", "/2", "priority", tc.second)
 		s.settle()
 		s.node(0).receive(withLength(body))
 		s.node(1).receive(withLength(body))
@@ -209,7 +216,8 @@ func TestConnectionWindowIsSharedByPriority(t *testing.T) {
 func TestWebSocketRunsOverHTTP2Stream(t *testing.T) {
 	const key = "dGhlIHNhbXBsZSBub25jZQ=="
 	for _, own := range [][]string{nil, {"sec-websocket-key", key}} {
-		s, body := newSessionLoop(t, nil), numbered(300_000)
+		s := newSessionLoop(t, nil)
+		body := numbered(300_000)
 		c := s.connect()
 		ws := c.request("CONNECT", "/chat", append([]string{":protocol", "websocket"}, own...)...)
 		ws.unsent = []byte("early")
@@ -284,7 +292,8 @@ func TestBodyWithWrongContentLengthNeverCompletes(t *testing.T) {
 		for _, trailers := range [][]string{nil, {"sum", "1"}} {
 			s := newSessionLoop(t, h2Nodes)
 			c := s.connect()
-			up, down := c.request("POST", "/up", "content-length", length), c.request("GET", "/down")
+			up := c.request("POST", "/up", "content-length", length)
+			down := c.request("GET", "/down")
 			s.atNode("/down").head(false, ":status", "200", "content-length", length).finish([]byte("four"), trailers...)
 			up.finish([]byte("four"), trailers...)
 			for _, st := range []*peerStream{up, down, s.atNode("/up")} {
@@ -344,7 +353,8 @@ func TestGoAwayWaitsUntilTheClientHasSentItsRequests(t *testing.T) {
 
 // A client sends WINDOW_UPDATEs while it reads. If its socket were closed, the kernel would respond with a reset and drop the unsent data.
 func TestDrainedSessionStaysOpenWhileClientReads(t *testing.T) {
-	s, body := newSessionLoop(t, nil), numbered(200_000)
+	s := newSessionLoop(t, nil)
+	body := numbered(200_000)
 	c := s.connect(windowOf(1 << 20))
 	c.allow(1 << 20)
 	st := c.request("GET", "/")
@@ -366,7 +376,8 @@ func TestDrainedSessionStaysOpenWhileClientReads(t *testing.T) {
 func TestABatchedWriteToAFullSocketIsSentLater(t *testing.T) {
 	s := newSessionLoop(t, nil)
 	c := s.connect()
-	st, old := c.request("GET", "/"), s.client(0, "")
+	st := c.request("GET", "/")
+	old := s.client(0, "")
 	s.settle()
 	old.receive([]byte(getRequest))
 	s.settle()
@@ -374,7 +385,10 @@ func TestABatchedWriteToAFullSocketIsSentLater(t *testing.T) {
 	s.node(0).receive(withLength(nil))
 	s.node(1).receive(withLength(nil))
 	s.settle()
-	c.fd.window, c.fd.changed, old.window, old.changed = 1000, true, 1000, true
+	c.fd.window = 1000
+	c.fd.changed = true
+	old.window = 1000
+	old.changed = true
 	if s.settle(); len(old.out) == 0 {
 		t.Error("the HTTP/1.1 client received no response after its socket became writable")
 	}

@@ -78,10 +78,16 @@ func (l *loop) openStream(s *session, sender h2.Sender) *stream {
 		st = &stream{}
 	}
 	c := l.slab.take()
-	c.fd, c.stream, c.toNode, c.served, c.created = noSocket, st, s.conn.toNode, true, l.now
+	c.fd = noSocket
+	c.stream = st
+	c.toNode = s.conn.toNode
+	c.served = true
+	c.created = l.now
 	*st = stream{session: s, conn: c, sender: sender, sendWindow: s.initialWindow, recvWindow: s.firstWindow, window: s.firstWindow, urgency: h2.DefaultUrgency,
 		resetCode: uint8(h2.InternalError)}
-	s.streams, st.lastTurn, st.receivedMark = append(s.streams, st), s.dataSent, s.dataReceived
+	s.streams = append(s.streams, st)
+	st.lastTurn = s.dataSent
+	st.receivedMark = s.dataReceived
 	if !c.toNode {
 		l.trackStream(st)
 	}
@@ -91,7 +97,11 @@ func (l *loop) openStream(s *session, sender h2.Sender) *stream {
 func (l *loop) takeHead(st *stream, h *h2.Head) {
 	text := l.textOf(st, len(h.Text))
 	text.B = append(text.B, h.Text...)
-	st.hasHead, st.length, st.chunked, st.ended, st.openedAt = !h.Interim, h.Length, h.Chunked, st.session.blockEnds, l.now
+	st.hasHead = !h.Interim
+	st.length = h.Length
+	st.chunked = h.Chunked
+	st.ended = st.session.blockEnds
+	st.openedAt = l.now
 }
 
 // chunkLine is a chunk-size line with enough digits for any window.
@@ -114,7 +124,8 @@ func (l *loop) takeData(st *stream, data []byte) {
 		return
 	}
 	if st.chunk == 0 || len(text.Bytes()) < len(chunkLine)+int(st.chunk)+len("\r\n") {
-		text.B, st.chunk = append(text.B, chunkLine...), 0
+		text.B = append(text.B, chunkLine...)
+		st.chunk = 0
 	} else {
 		text.B = text.B[:len(text.B)-len("\r\n")]
 	}
@@ -129,7 +140,8 @@ func (l *loop) takeData(st *stream, data []byte) {
 // takeEnd ends the body. Trailers are dropped unless the body is chunked.
 func (l *loop) takeEnd(st *stream, trailers []byte) {
 	st.ended = true
-	if l.wake(st); st.chunked {
+	l.wake(st)
+	if st.chunked {
 		text := l.textOf(st, len(trailers)+len("0\r\n\r\n"))
 		text.B = append(append(append(text.B, "0\r\n"...), trailers...), "\r\n"...)
 	}
@@ -184,7 +196,7 @@ func (l *loop) recvStream(c *conn, b []byte) (n int, errno syscall.Errno) {
 	case !st.ended || !st.sender.Tunnel: // other bodies are delimited within their text
 		errno = syscall.EAGAIN
 	}
-	c.canRead = st.text != nil || st.err != nil || st.ended && st.sender.Tunnel
+	c.canRead = st.text != nil || st.err != nil || (st.ended && st.sender.Tunnel)
 	return n, errno
 }
 
@@ -194,11 +206,12 @@ const minRoundTrip = 5 * time.Millisecond
 
 // openWindow sends a WINDOW_UPDATE for the consumed bytes once they amount to half a window.
 func (l *loop) openWindow(st *stream) {
-	s, free := st.session, st.window-st.recvWindow
+	s := st.session
+	free := st.window - st.recvWindow
 	if st.text != nil {
 		free -= int32(len(st.text.Bytes()))
 	}
-	if free < st.window/2 || st.ended || st.err != nil || st.length >= 0 && st.length <= int64(st.recvWindow)/2 {
+	if free < st.window/2 || st.ended || st.err != nil || (st.length >= 0 && st.length <= int64(st.recvWindow)/2) {
 		return
 	}
 	// If all received data was read within two round trips, the window is the bottleneck.
@@ -206,9 +219,12 @@ func (l *loop) openWindow(st *stream) {
 	hasMemory := !l.memory.full && !l.engine.transfersTight.Load()
 	if limitsRate && hasMemory && !st.hasSlowReader() {
 		more := min(st.window, maxStreamWindow-st.window, maxGrown-s.grown)
-		st.window, s.grown, free = st.window+more, s.grown+more, free+more
+		st.window = st.window + more
+		s.grown = s.grown + more
+		free = free + more
 	}
-	st.recvWindow, st.openedAt = st.recvWindow+free, l.now
+	st.recvWindow = st.recvWindow + free
+	st.openedAt = l.now
 	out := l.framesOf(s, controlRoom)
 	out.B = h2.AppendWindowUpdate(out.B, st.sender.Stream, int(free))
 }
@@ -233,7 +249,8 @@ func (l *loop) writeStream(c *conn, a, b []byte) syscall.Errno {
 
 // flushStream implements flush for a stream.
 func (l *loop) flushStream(c *conn) syscall.Errno {
-	st, text := c.stream, c.output.Bytes()
+	st := c.stream
+	text := c.output.Bytes()
 	if st.err != nil {
 		return syscall.EPIPE
 	}
@@ -248,7 +265,8 @@ func (l *loop) flushStream(c *conn) syscall.Errno {
 
 // sendText encodes a and then b as frames, and returns the unsent remainder of each.
 func (l *loop) sendText(st *stream, a, b []byte) (_, _ []byte) {
-	s, size := st.session, len(a)+len(b)
+	s := st.session
+	size := len(a) + len(b)
 	room := st.room()
 	frames := l.framesOf(s, min(size, len(a)+room)+controlRoom)
 	out := h2.Output{Frames: frames.B, Room: room, ShrinkTable: s.shrinkTable}
@@ -256,8 +274,11 @@ func (l *loop) sendText(st *stream, a, b []byte) (_, _ []byte) {
 		b = st.sender.Send(&out, b)
 	}
 	sent := int64(room - out.Room)
-	frames.B, s.shrinkTable = out.Frames, out.ShrinkTable
-	st.sendWindow, s.sendWindow, s.dataSent = st.sendWindow-sent, s.sendWindow-sent, s.dataSent+sent
+	frames.B = out.Frames
+	s.shrinkTable = out.ShrinkTable
+	st.sendWindow = st.sendWindow - sent
+	s.sendWindow = s.sendWindow - sent
+	s.dataSent = s.dataSent + sent
 	s.writes++
 	st.lastWrite = s.writes
 	if sent > 0 {
@@ -310,7 +331,8 @@ func (l *loop) breakStream(st *stream, why error) {
 func (l *loop) removeStream(st *stream) {
 	s := st.session
 	_, i := s.find(st.sender.Stream)
-	s.streams, s.grown = slices.Delete(s.streams, i, i+1), s.grown-(st.window-s.firstWindow)
+	s.streams = slices.Delete(s.streams, i, i+1)
+	s.grown = s.grown - (st.window - s.firstWindow)
 	if len(s.streams) == 0 {
 		s.idleSince = l.now
 		l.markDirty(s)
@@ -341,7 +363,10 @@ func (l *loop) closeStream(c *conn) {
 	if !c.toNode {
 		l.untrackStream(st)
 	}
-	c.stream, c.fd, c.listener, *st = nil, -1, nil, stream{} // a listener counts only the session
+	c.stream = nil
+	c.fd = -1
+	c.listener = nil // a listener counts only the session
+	*st = stream{}
 	l.freeStreams.Put(st, l.buffers.Share(2*maxFreeExchanges))
 }
 

@@ -73,7 +73,8 @@ func TestMemoryOfIdleGRPCCall(t *testing.T) {
 		return heapInUse()
 	}
 	before := heapAfterCalls()
-	each, ofExchange := (heapAfterCalls()-before)/calls, int(unsafe.Sizeof(exchange{}))
+	each := (heapAfterCalls() - before) / calls
+	ofExchange := int(unsafe.Sizeof(exchange{}))
 	t.Logf("a call holds %d bytes, of which its exchange is %d", each, ofExchange)
 	if (each-ofExchange)/2 > 1<<10 || each > 4<<10 {
 		t.Errorf("an idle call holds %d bytes, %d per stream; want at most 4 KiB, and 1 KiB per stream", each, (each-ofExchange)/2)

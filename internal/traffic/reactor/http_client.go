@@ -148,7 +148,8 @@ func (l *loop) nextRequest(c *conn, keepAlive, linger bool) {
 	case !keepAlive && linger:
 		l.lingerAfterResponse(c)
 	case !keepAlive && c.writeBlocked():
-		c.state, c.closeAfterFlush = lingering, true
+		c.state = lingering
+		c.closeAfterFlush = true
 	case !keepAlive:
 		l.close(c)
 	default:

@@ -21,8 +21,12 @@ func TestNodeIsClosedWhenItsClientDisconnects(t *testing.T) {
 		"between chunks":  "HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n5\r\nfirst\r\n",
 	} {
 		t.Run(name, func(t *testing.T) {
-			received, closed := make(chan bool), make(chan error, 1)
-			p := startProxy(t, func(s *setup) { s.pool.HeadTimeout, s.pool.BodyTimeout = time.Hour, time.Hour }, node(t, func(c *net.TCPConn, _ int) {
+			received := make(chan bool)
+			closed := make(chan error, 1)
+			p := startProxy(t, func(s *setup) {
+				s.pool.HeadTimeout = time.Hour
+				s.pool.BodyTimeout = time.Hour
+			}, node(t, func(c *net.TCPConn, _ int) {
 				http.ReadRequest(bufio.NewReader(c))
 				io.WriteString(c, response)
 				close(received)
@@ -82,7 +86,7 @@ func TestHalfClosedClientGetsItsResponse(t *testing.T) {
 			t.Fatalf("the half-closed client received %q, want a valid response: %v", c.out, err)
 		}
 		body, err := io.ReadAll(res.Body)
-		if err != nil || res.StatusCode != tc.status || tc.status == 200 && string(body) != tc.body {
+		if err != nil || res.StatusCode != tc.status || (tc.status == 200 && string(body) != tc.body) {
 			t.Errorf("the half-closed client received %q, error %v; want status %d and body %q", c.out, err, tc.status, tc.body)
 		}
 	}
@@ -98,7 +102,8 @@ func TestRequestOfAClientThatClosesAtOnceReachesItsNode(t *testing.T) {
 		t.Fatalf("the client is probed before the request was sent: %q", c.out)
 	}
 	n := s.node(0)
-	n.connecting, n.changed = false, true
+	n.connecting = false
+	n.changed = true
 	s.turns(3)
 	if !bytes.HasSuffix(n.out, []byte("ping")) || string(c.out) != "H" {
 		t.Errorf("the node received %q and the client %q; want the body \"ping\" and the probe \"H\"", n.out, c.out)

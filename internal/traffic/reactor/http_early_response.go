@@ -29,7 +29,8 @@ const maxUploadPause = 2 * time.Second
 
 // holdResponse begins the wait if the parsed response head needs it, and reports whether it did. input begins with that head.
 func (l *loop) holdResponse(ex *exchange, input []byte) bool {
-	node, u := ex.node, &ex.upload
+	node := ex.node
+	u := &ex.upload
 	isUploading := ex.sendingRequest() && !ex.InSubrequest() && !ex.withholdsBody()
 	if !isUploading || u.early != noEarlyResponse || node.isStream() || !isReceipt(&ex.res, input[ex.res.Size:]) {
 		return false
@@ -69,7 +70,7 @@ func isReceipt(h *h1.Head, body []byte) bool {
 	case h.Chunked:
 		return bytes.HasSuffix(body, []byte("0\r\n\r\n"))
 	}
-	return h.Status == 204 || 0 <= h.Length && h.Length <= maxReceipt
+	return h.Status == 204 || (0 <= h.Length && h.Length <= maxReceipt)
 }
 
 // endHold lets a held response continue.

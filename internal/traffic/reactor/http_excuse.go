@@ -22,7 +22,8 @@ const clientPause = time.Second
 // causedByClient reports whether the client is responsible for an attempt's fault. The attempt must
 // have a node connection.
 func (l *loop) causedByClient(ex *exchange, fault core.Fault, err error) bool {
-	node, u := ex.node, &ex.upload
+	node := ex.node
+	u := &ex.upload
 	switch {
 	case ex.phase == phaseResponseBody: // the response status decides
 		return false

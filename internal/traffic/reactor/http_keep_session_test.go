@@ -27,7 +27,9 @@ func newRememberingLoop(t *testing.T, remember time.Duration) rememberingLoop {
 	s := newSessionLoop(t, func(s *setup) {
 		s.pool.Keeps = core.KeepsSessions
 		s.pool.Remember = remember
-		s.pool.HeadTimeout, s.pool.BodyTimeout, s.listener.BodyTimeout = time.Hour, time.Hour, time.Hour
+		s.pool.HeadTimeout = time.Hour
+		s.pool.BodyTimeout = time.Hour
+		s.listener.BodyTimeout = time.Hour
 	})
 	choices.Configure(s.snap.Load().Pools[0].Live, remember, false, mono.Of(s.kernel.now))
 	return rememberingLoop{s}
@@ -35,7 +37,8 @@ func newRememberingLoop(t *testing.T, remember time.Duration) rememberingLoop {
 
 // resume sends a request whose session is already on the node. The key is the path.
 func (s rememberingLoop) resume(request string) *fakeFD {
-	pool, path := &s.snap.Load().Pools[0], strings.Fields(request)[1]
+	pool := &s.snap.Load().Pools[0]
+	path := strings.Fields(request)[1]
 	pick.Bind(pool, pool.Table.Hash.Sum([]byte(path)), 0, mono.Of(s.kernel.now))
 	return s.send(1<<20, request)
 }

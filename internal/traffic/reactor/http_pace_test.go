@@ -24,7 +24,10 @@ const (
 	oneChunk    = "1\r\n.\r\n"
 )
 
-func withMinBodyRate(set *setup) { set.listener.MinBodyRate, set.listener.HTTP2 = 240, true }
+func withMinBodyRate(set *setup) {
+	set.listener.MinBodyRate = 240
+	set.listener.HTTP2 = true
+}
 
 // drip returns a function that delivers the next byte of text on each call.
 func (f *fakeFD) drip(text string) func() {

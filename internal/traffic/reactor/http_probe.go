@@ -40,7 +40,7 @@ func (l *loop) probeClient(c *conn) {
 	}
 	u.closedAtOnce = u.closedAtOnce || l.now.Sub(u.lastProgress) < closeAtOnce
 	gaveUp := readAll && !u.closedAtOnce
-	if !u.sent && !gaveUp || c.writeBlocked() { // unsent output already acts as a probe
+	if (!u.sent && !gaveUp) || c.writeBlocked() { // unsent output already acts as a probe
 		return
 	}
 	if probe := ex.AppendProbe(l.writeBuf[:0]); len(probe) > 0 && l.write(c, probe, nil) != 0 {
@@ -51,7 +51,8 @@ func (l *loop) probeClient(c *conn) {
 // readAhead reads the input of a waiting request, to learn when its last byte arrives. It reports whether
 // the input has ended.
 func (l *loop) readAhead(ex *exchange) (ended bool) {
-	c, u := ex.client, &ex.upload
+	c := ex.client
+	u := &ex.upload
 	var errno syscall.Errno
 	for errno == 0 && len(l.input(c)) < maxReadAhead {
 		var b []byte

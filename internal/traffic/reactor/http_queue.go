@@ -94,7 +94,8 @@ func (l *loop) enqueue(ex *exchange, refusal core.Refusal) bool {
 	l.arm(ex.client, timeout)
 	l.wakeBy(l.now.Add(queueCheckEvery))
 	l.lockQueues(func() {
-		q, probe := l.engine.queues.of[pool], probeNone
+		q := l.engine.queues.of[pool]
+		probe := probeNone
 		if q == nil {
 			q = &poolQueue{pool: ex.Pool, offers: map[core.NodeRef]int64{}, round: 1}
 			l.engine.queues.of[pool] = q
@@ -253,7 +254,8 @@ func (l *loop) sendOffers() {
 
 // tryOffer tries to choose a node for a queued request, and makes the offers that follow from the result.
 func (l *loop) tryOffer(e *queued) {
-	ex, q := e.ex, e.queue
+	ex := e.ex
+	q := e.queue
 	var refusal core.Refusal
 	outage := false
 	if ex != nil {
@@ -284,7 +286,7 @@ func (l *loop) tryOffer(e *queued) {
 		ownerChanged := ex.Pool.HasOwners() && e.waitsFor != e.slot
 		if ownerChanged && e.probe == probeEach { // later requests may wait for the previous owner too
 			l.makeOffers(q, slices.Index(q.entries, e)+1, probeEach)
-		} else if retry || e.probe == probeNone && ex.Pool.WaitsForNodes() && refusal != core.RefusedEmpty {
+		} else if retry || (e.probe == probeNone && ex.Pool.WaitsForNodes() && refusal != core.RefusedEmpty) {
 			l.makeOffers(q, slices.Index(q.entries, e)+1, min(e.probe, probeAny))
 		}
 		if e.round != q.round { // this offer may have hidden a slot that was freed meanwhile

@@ -40,7 +40,9 @@ func (l *loop) hasOpenSlot(q *poolQueue, node core.NodeRef) bool {
 // the node free. The scan ends at the first request that is at home, or whose head start would not suffice.
 func (l *loop) bestClaim(q *poolQueue, free core.NodeRef) (best *queued, slot core.NodeRef) {
 	p := q.pool
-	patience, headStart, newestFirst := admit.Patience(p), admit.HeadStart(p), admit.NewestFirst(p)
+	patience := admit.Patience(p)
+	headStart := admit.HeadStart(p)
+	newestFirst := admit.NewestFirst(p)
 	var last *queued // the first request of a key that dominates the pool
 	slot = free
 	for i, atHome := 0, false; i < len(q.entries) && !atHome; i++ {
@@ -51,7 +53,7 @@ func (l *loop) bestClaim(q *poolQueue, free core.NodeRef) (best *queued, slot co
 		if best != nil && e.queuedAt.Sub(best.queuedAt).Abs() >= headStart {
 			break
 		}
-		if !l.mayOffer(e) || last != nil && e.key == last.key {
+		if !l.mayOffer(e) || (last != nil && e.key == last.key) {
 			continue
 		}
 		homes := e.homes.All()

@@ -47,7 +47,7 @@ func (l *loop) readResponse(node *conn) {
 		}
 	}
 	for range readBudget {
-		if ex.client.writeBlocked() && node.prefetched == 0 || ex.awaitsWorker() {
+		if (ex.client.writeBlocked() && node.prefetched == 0) || ex.awaitsWorker() {
 			return // continues in flushed or pieceEncoded
 		}
 		if ex.phase == phaseResponseBody && l.spliceResponse(ex) {
@@ -78,7 +78,8 @@ func (l *loop) readResponse(node *conn) {
 // readResponseHead handles the response heads in b: any interim heads, and then the final one.
 // errno is the result of the read that produced b. It reports whether the attempt continues.
 func (l *loop) readResponseHead(ex *exchange, b []byte, errno syscall.Errno) bool {
-	client, node := ex.client, ex.node
+	client := ex.client
+	node := ex.node
 	for {
 		done, err := ex.parser.Parse(b, &ex.res)
 		switch {
@@ -109,9 +110,10 @@ func (l *loop) readResponseHead(ex *exchange, b []byte, errno syscall.Errno) boo
 		if l.holdResponse(ex, b) || l.refuseDownload(ex) {
 			return false
 		}
-		view, rest := unsafeString(b), b[ex.res.Size:]
+		view := unsafeString(b)
+		rest := b[ex.res.Size:]
 		node.bulk = len(b) >= prefetchSize
-		ex.Uploading = !ex.upload.complete || ex.res.Status == 101 && ex.upload.stopped
+		ex.Uploading = !ex.upload.complete || (ex.res.Status == 101 && ex.upload.stopped)
 		if ex.res.Status == 503 {
 			l.checkClient(ex)
 		}
@@ -186,7 +188,9 @@ func (l *loop) forwardResponse(ex *exchange, out, b []byte, end bool) bool {
 	if ex.compression != nil {
 		return l.gatherResponse(ex, b, end)
 	}
-	client, node, body := ex.client, ex.node, &ex.ResBody
+	client := ex.client
+	node := ex.node
+	body := &ex.ResBody
 	if len(b) > 0 {
 		pick.BodyBegan(&ex.Attempt)
 	}
@@ -197,8 +201,9 @@ func (l *loop) forwardResponse(ex *exchange, out, b []byte, end bool) bool {
 		body.Skip(int64(n))
 		b = b[n:]
 	}
-	if len(plain) < minZeroCopy || len(b) > 0 && !body.Body.Done() {
-		out, plain = append(out, plain...), nil
+	if len(plain) < minZeroCopy || (len(b) > 0 && !body.Body.Done()) {
+		out = append(out, plain...)
+		plain = nil
 	}
 	var invalid error
 	if len(b) > 0 && !body.Body.Done() {
@@ -262,7 +267,8 @@ func (l *loop) creditDownload(c *conn, n int) {
 // reusable reports whether the node connection can carry another request: this request was sent
 // completely, the response was read completely, and no data followed it.
 func (l *loop) reusable(ex *exchange) bool {
-	node, u := ex.node, &ex.upload
+	node := ex.node
+	u := &ex.upload
 	// Queued tokens for this long connection must not come to refer to another request.
 	if ex.long.phase == tracked {
 		return false

@@ -45,7 +45,9 @@ func (u *upload) begin() { u.replayable = true }
 
 // retry resets the upload for another attempt.
 func (u *upload) retry() {
-	u.sent, u.stopped, u.upgrading = false, false, false
+	u.sent = false
+	u.stopped = false
+	u.upgrading = false
 	u.early = noEarlyResponse
 }
 
@@ -60,7 +62,8 @@ func (u *upload) next(l *loop, ex *exchange, out, input []byte) (_, body []byte,
 	before := len(out)
 	if n := ex.ReqBody.RawPrefix(input); n >= minZeroCopy {
 		ex.ReqBody.Skip(int64(n))
-		body, used = input[:n], n
+		body = input[:n]
+		used = n
 	} else {
 		out, used, err = ex.ReqBody.Next(out, input)
 	}
@@ -88,7 +91,9 @@ func (u *upload) reserve(l *loop, n int) {
 	larger := l.buffers.Get(max(size, len(u.replay)/2*3))
 	replay := append(larger.B, u.replay...)
 	u.freeReplay(l)
-	u.replay, u.replayBuf, u.replayable = replay, larger, true
+	u.replay = replay
+	u.replayBuf = larger
+	u.replayable = true
 }
 
 // replayLimit returns how much of the body is retained for replay. A routine GOAWAY from an HTTP/2
@@ -143,7 +148,10 @@ func (u *upload) freeReplay(l *loop) {
 	case u.replayBuf != nil:
 		l.buffers.Put(u.replayBuf)
 	}
-	u.replay, u.lentBuf, u.replayBuf, u.replayable = nil, nil, nil, false
+	u.replay = nil
+	u.lentBuf = nil
+	u.replayBuf = nil
+	u.replayable = false
 }
 
 // sendingRequest reports whether part of the request is still unsent and the node still accepts

@@ -189,7 +189,9 @@ func (k *fakeLoop) Watch(fd int32, t kernel.Token) syscall.Errno {
 	if f.watched != nil {
 		k.t.Fatalf("descriptor %d is watched twice", fd)
 	}
-	f.token, f.watched, f.changed = t, k, true
+	f.token = t
+	f.watched = k
+	f.changed = true
 	return 0
 }
 
@@ -240,7 +242,7 @@ func (k *fakeKernel) Dial(to *kernel.Target) (int32, syscall.Errno) {
 		f = &fakeFD{connectErrno: syscall.ECONNREFUSED}
 	}
 	k.add(f)
-	f.connecting = f.connecting || !k.deterministic && k.rnd.IntN(5) > 0
+	f.connecting = f.connecting || (!k.deterministic && k.rnd.IntN(5) > 0)
 	if f.connectErrno != 0 {
 		f.connecting = true
 	}
@@ -391,8 +393,9 @@ func (k *fakeKernel) Pipe() (kernel.Pipe, syscall.Errno) {
 }
 
 func (k *fakeKernel) Splice(from, to int32, n int) (int, syscall.Errno) {
-	f, t := k.at(from), k.at(to)
-	if (f.pipe == nil) == (t.pipe == nil) || f.pipe != nil && f.write || t.pipe != nil && !t.write || n <= 0 {
+	f := k.at(from)
+	t := k.at(to)
+	if (f.pipe == nil) == (t.pipe == nil) || (f.pipe != nil && f.write) || (t.pipe != nil && !t.write) || n <= 0 {
 		k.t.Fatalf("splice of %d bytes from descriptor %d to %d, want a positive size, one socket and the matching end of a pipe", n, from, to)
 	}
 	if t.pipe != nil {
@@ -463,10 +466,16 @@ func (f *fakeFD) receive(b []byte) {
 }
 
 // receiveEOF delivers the peer's FIN.
-func (f *fakeFD) receiveEOF() { f.eof, f.changed = true, true }
+func (f *fakeFD) receiveEOF() {
+	f.eof = true
+	f.changed = true
+}
 
 // receiveReset delivers a reset.
-func (f *fakeFD) receiveReset() { f.reset, f.changed = syscall.ECONNRESET, true }
+func (f *fakeFD) receiveReset() {
+	f.reset = syscall.ECONNRESET
+	f.changed = true
+}
 
 // takeOutput reads up to n bytes as the peer.
 func (f *fakeFD) takeOutput(n int) []byte {
@@ -475,7 +484,8 @@ func (f *fakeFD) takeOutput(n int) []byte {
 	f.out = f.out[n:]
 	f.window += n
 	if f.blocked && n > 0 {
-		f.blocked, f.changed = false, true
+		f.blocked = false
+		f.changed = true
 	}
 	return b
 }

@@ -72,7 +72,7 @@ func TestPollReportsEachChangeOnceAndThenWaits(t *testing.T) {
 				t.Fatalf("%s: events %#x, want %#x", step.name, events[0].Events, step.want)
 			}
 			began := time.Now()
-			if n, errno := p.Wait(events, pause, false); n > 0 || errno == 0 && time.Since(began) < pause/2 {
+			if n, errno := p.Wait(events, pause, false); n > 0 || (errno == 0 && time.Since(began) < pause/2) {
 				t.Fatalf("%s: the second wait returned %d events after %v, want none after %v", step.name, n, time.Since(began), pause)
 			}
 		}

@@ -110,7 +110,9 @@ func checkLongBodyAllocatesNothing(t *testing.T, routes func(*enginetest.Setup))
 		o.Record = nil
 		return openYielding(t, o)
 	}, routes, node)
-	c, request, b := p.Dial(), []byte(postWithLateKey(400_000)), make([]byte, 4096)
+	c := p.Dial()
+	request := []byte(postWithLateKey(400_000))
+	b := make([]byte, 4096)
 	n := enginetest.Allocations(50, func() {
 		c.Write(request)
 		if n, err := c.Read(b); !bytes.HasPrefix(b[:n], answer[:12]) {

@@ -34,7 +34,8 @@ func (l *loop) awaitSession(ex *exchange, refusal core.Refusal, input []byte) bo
 	others := l.engine.opts.Recaller
 	switch {
 	case others == nil || !others.HasOthers():
-		ex.Key.Recall, ex.Key.AwaitNode = false, false
+		ex.Key.Recall = false
+		ex.Key.AwaitNode = false
 		return false
 	case refusal == core.RefusedUnknownKey:
 		ex.Key.Recall = false

@@ -170,7 +170,8 @@ func (ln *listener) acceptOne() error {
 		from = tcp.AddrPort()
 	}
 	fd, err := dupSocket(c)
-	if c.Close(); err != nil {
+	c.Close()
+	if err != nil {
 		return err
 	}
 	ln.refs.Add(1) // held until a loop has counted the connection
@@ -312,7 +313,8 @@ func (l *loop) assignLoop() *loop {
 		if l.nextSpread > l.now.Add(time.Duration(len(l.engine.loops))*spreadEvery) {
 			slack += maxImbalance
 		}
-		to, count := l, mine
+		to := l
+		count := mine
 		for i := 0; i < len(l.engine.loops) && mine > slack; i++ {
 			if n := l.engine.loops[i].clientCount.Load(); n < min(count, mine-slack) {
 				to = l.engine.loops[i]
@@ -334,7 +336,11 @@ func (l *loop) assignLoop() *loop {
 func (l *loop) adopt(ln *listener, fd int32, from netip.AddrPort, overLimit bool) {
 	c := l.slab.take()
 	defer l.recoverPanic(c)
-	c.fd, c.listener, c.clientAddr, c.clientPort, c.counted = fd, ln, addressOf(from.Addr()), from.Port(), !overLimit
+	c.fd = fd
+	c.listener = ln
+	c.clientAddr = addressOf(from.Addr())
+	c.clientPort = from.Port()
+	c.counted = !overLimit
 	l.engine.descriptors.open.Add(1)
 	if errno := l.kernel.Watch(fd, c.token()); errno != 0 {
 		l.engine.opts.Log.Warn("failed to add a connection to the event loop", "error", errno)
@@ -391,7 +397,7 @@ func (l *loop) drainListener(ln *listener, atOnce bool) {
 	l.slab.all(func(c *conn) {
 		if c.listener == ln && c.state == multiplexing {
 			l.startGracefulShutdown(c.stream.session)
-		} else if c.listener == ln && (c.state == awaitingRequest || c.state == peeking && c.input == nil) {
+		} else if c.listener == ln && (c.state == awaitingRequest || (c.state == peeking && c.input == nil)) {
 			l.arm(c, time.Duration(ln.grace.Load()))
 		}
 	})

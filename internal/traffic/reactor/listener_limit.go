@@ -61,9 +61,12 @@ func (e *Engine) DescribeListener(id core.ListenerID, s *core.ListenerSettings, 
 	if counts == nil { // a local service accepts on this listener itself
 		return
 	}
-	status.Connections, status.ConnectionLimit = counts.connCount.Load(), e.connectionLimit(s)
-	status.StreamLimitReached, status.Refused = counts.streamLimitReached.Load(), counts.refused.Load()
-	status.Handshakes, status.FailedHandshakes = counts.handshakes.Load(), counts.failedHandshakes.Load()
+	status.Connections = counts.connCount.Load()
+	status.ConnectionLimit = e.connectionLimit(s)
+	status.StreamLimitReached = counts.streamLimitReached.Load()
+	status.Refused = counts.refused.Load()
+	status.Handshakes = counts.handshakes.Load()
+	status.FailedHandshakes = counts.failedHandshakes.Load()
 	if err := counts.handshakeError.Load(); err != nil {
 		status.HandshakeError = (*err).Error()
 	}

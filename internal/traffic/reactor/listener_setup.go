@@ -35,7 +35,8 @@ func (l *loop) setupConn(c *conn) {
 		}
 		c.proxyHeader = new(proxy.Peer)
 		*c.proxyHeader = p
-		c.clientAddr, c.clientPort = addressOf(p.Addr), p.Port
+		c.clientAddr = addressOf(p.Addr)
+		c.clientPort = p.Port
 		l.saveInput(c, l.input(c)[n:])
 	}
 	switch {
@@ -116,7 +117,9 @@ func (c *conn) fillPeer(p *proxy.Peer) {
 		*p = *c.proxyHeader
 	} else {
 		*p = proxy.Peer{}
-		p.Listener, p.Addr, p.Port = c.listener.id, c.clientAddr.addr(), c.clientPort
+		p.Listener = c.listener.id
+		p.Addr = c.clientAddr.addr()
+		p.Port = c.clientPort
 	}
 	if c.tls != nil {
 		c.tls.fillPeer(p)

@@ -24,7 +24,8 @@ func moveCause(pool *core.PoolView, live *core.Live, key string, rekeyed bool) c
 		return core.MovedByRemoval
 	}
 	// After a binary upgrade, the old process gets only the table, without admin states or health.
-	node, listed := &pool.Nodes[at], &pool.Table.Roster[at]
+	node := &pool.Nodes[at]
+	listed := &pool.Table.Roster[at]
 	switch {
 	case node.Barred:
 		return core.MovedByFailure

@@ -44,7 +44,8 @@ func (l *loop) trackLong(node *conn, pool core.PoolID) {
 // untrackLong removes a long connection from its list. It does nothing for one that ended before it
 // was tracked.
 func (l *loop) untrackLong(node *conn) {
-	list, at := l.longConns[node.live()], int(node.listIndex)
+	list := l.longConns[node.live()]
+	at := int(node.listIndex)
 	if list == nil || at >= len(list.conns) || list.conns[at] != node.index {
 		return
 	}
@@ -67,7 +68,7 @@ func (l *loop) untrackLong(node *conn) {
 // appear in a census. A connection that the node closed without sending a byte is ignored: the node
 // was full and holds no state for the key.
 func (l *loop) noteUse(node *conn, id core.PoolID) {
-	if t := node.tunnel; node.key() == "" || t != nil && t.bytesOut == 0 && t.closer() == core.ClosedByNode {
+	if t := node.tunnel; node.key() == "" || (t != nil && t.bytesOut == 0 && t.closer() == core.ClosedByNode) {
 		return
 	}
 	if pool := l.engine.opts.Snapshot.Load().Pool(id); pool != nil && pool.Settings.Moves.Rate > 0 {
@@ -80,7 +81,7 @@ func (l *loop) noteUse(node *conn, id core.PoolID) {
 // findLong returns the long connection that t refers to, or nil if it has ended.
 func (s *slab) findLong(t kernel.Token) *conn {
 	c := s.find(t)
-	if c == nil || c.tunnel == nil && c.exchange == nil { // an HTTP/2 stream may linger
+	if c == nil || (c.tunnel == nil && c.exchange == nil) { // an HTTP/2 stream may linger
 		return nil
 	}
 	return c

@@ -15,13 +15,19 @@ type ownerLoop struct{ *testLoop }
 
 func newOwnerLoop(t *testing.T, change func(*setup)) ownerLoop {
 	s := ownerLoop{newTestLoop(t, func(set *setup) {
-		set.pool.Moves.Rate, set.pool.Protocol, set.pool.BodyTimeout = 20, core.ProtocolHTTP1, time.Hour
-		set.listener.BodyTimeout, set.listener.SendTimeout = time.Hour, time.Hour
+		set.pool.Moves.Rate = 20
+		set.pool.Protocol = core.ProtocolHTTP1
+		set.pool.BodyTimeout = time.Hour
+		set.listener.BodyTimeout = time.Hour
+		set.listener.SendTimeout = time.Hour
 		if change != nil {
 			change(set)
 		}
 	}, oneNode, "192.0.2.12:80")}
-	s.change(func(v *core.PoolView) { v.Table.Policy.Owner, v.Pace.Rate = core.Available, v.Settings.Moves.Rate })
+	s.change(func(v *core.PoolView) {
+		v.Table.Policy.Owner = core.Available
+		v.Pace.Rate = v.Settings.Moves.Rate
+	})
 	return s
 }
 
@@ -92,9 +98,15 @@ func TestRecordHasTheCauseOfAMove(t *testing.T) {
 		"rebalance": giveAway("/k", core.MovedGroup),
 		"pin":       giveAway("/k", core.Pin),
 		"failure":   func(v *core.PoolView) { v.Liveness = &core.Liveness{Dead: []uint64{1}} },
-		"removed":   func(v *core.PoolView) { v.Nodes[0].AdminState, v.Table.Roster[0].Weight = core.AdminDown, 0 },
+		"removed": func(v *core.PoolView) {
+			v.Nodes[0].AdminState = core.AdminDown
+			v.Table.Roster[0].Weight = 0
+		},
 		"down": func(v *core.PoolView) {
-			v.Nodes[0].AdminState, v.Nodes[0].Cut, v.Table.Roster[0].Closed, v.Pace.Paused = core.AdminDown, true, true, true
+			v.Nodes[0].AdminState = core.AdminDown
+			v.Nodes[0].Cut = true
+			v.Table.Roster[0].Closed = true
+			v.Pace.Paused = true
 		},
 		"drain": func(v *core.PoolView) {
 			v.Nodes[0].AdminState = core.AdminDraining
@@ -189,7 +201,9 @@ func (s ownerLoop) drainKeyless(n int, open func() (c, n *fakeFD)) {
 		open()
 	}
 	s.change(func(v *core.PoolView) {
-		v.Nodes[0].AdminState, v.Nodes[0].EffectiveWeight, v.Nodes[1].EffectiveWeight = core.AdminDraining, 0, core.WeightOne
+		v.Nodes[0].AdminState = core.AdminDraining
+		v.Nodes[0].EffectiveWeight = 0
+		v.Nodes[1].EffectiveWeight = core.WeightOne
 	})
 }
 
@@ -221,7 +235,10 @@ func TestKeylessConnectionsStayUntilTheDeadline(t *testing.T) {
 				if len(s.records) > 0 || s.census().Nodes["n1"] != 1 {
 					t.Fatalf("before the deadline: connections by node %v, records %+v; want one still open on n1", s.census().Nodes, s.records)
 				}
-				s.change(func(v *core.PoolView) { v.Nodes[0].AdminState, v.Nodes[0].Cut = core.AdminDown, true })
+				s.change(func(v *core.PoolView) {
+					v.Nodes[0].AdminState = core.AdminDown
+					v.Nodes[0].Cut = true
+				})
 				s.run(time.Second, nil)
 				if r := s.last(); r.ClosedBy != core.ClosedByRoost {
 					t.Errorf("record after the node was cut = %+v, want closed by Roost", r)
@@ -234,9 +251,13 @@ func TestKeylessConnectionsStayUntilTheDeadline(t *testing.T) {
 func TestConnectionsAtAFallbackBelongToThatPool(t *testing.T) {
 	forLongConns(t, nil, func(t *testing.T, s ownerLoop, open func() (c, n *fakeFD)) {
 		spare := snapshot(core.ListenerSettings{}, s.snap.Load().Pools[0].Settings, []string{"192.0.2.13:80"}).Pools[0]
-		spare.ID, spare.Table.Pool = "spare", "spare"
+		spare.ID = "spare"
+		spare.Table.Pool = "spare"
 		s.snap.Load().Pools = append(s.snap.Load().Pools, spare)
-		s.change(func(v *core.PoolView) { v.Settings.Fallback, v.Liveness = "spare", &core.Liveness{Dead: []uint64{3}} })
+		s.change(func(v *core.PoolView) {
+			v.Settings.Fallback = "spare"
+			v.Liveness = &core.Liveness{Dead: []uint64{3}}
+		})
 		open()
 		s.change(func(v *core.PoolView) { v.Liveness = nil })
 		s.run(3*time.Second, nil)

@@ -103,8 +103,11 @@ func (l *loop) isStreamingCall(ex *exchange) bool {
 // moveResponse ends a tracked response at its next message boundary, or immediately if urgent is
 // true. to and cause are recorded in the access log.
 func (l *loop) moveResponse(ex *exchange, to core.NodeID, cause core.MoveCause, urgent bool) {
-	ex.Record.Moved, ex.Record.MovedTo, ex.Record.MoveCause = true, to, cause
-	ex.ResBody.Stopping, ex.long.since = true, l.coarseNow()
+	ex.Record.Moved = true
+	ex.Record.MovedTo = to
+	ex.Record.MoveCause = cause
+	ex.ResBody.Stopping = true
+	ex.long.since = l.coarseNow()
 	if urgent || ex.BetweenMessages() {
 		l.stopResponse(ex)
 	} else {
@@ -117,7 +120,8 @@ func (l *loop) moveResponse(ex *exchange, to core.NodeID, cause core.MoveCause, 
 func (l *loop) stopResponse(ex *exchange) bool {
 	ex.Record.ClosedBy = core.ClosedByRoost
 	if !ex.BetweenMessages() {
-		ex.Record.Aborted, ex.Record.Cause = true, causeMidMessage
+		ex.Record.Aborted = true
+		ex.Record.Cause = causeMidMessage
 	}
 	if out := ex.AppendStreamEnd(l.writeBuf[:0]); len(out) > 0 {
 		if errno := l.write(ex.client, out, nil); errno != 0 {

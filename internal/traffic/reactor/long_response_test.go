@@ -92,7 +92,9 @@ func TestOrdinaryResponsesAreNeverCut(t *testing.T) {
 			s := newOwnerLoop(t, func(set *setup) { set.pool.Moves.Rate = c.rate })
 			client, _ := s.open(c.request, c.response)
 			s.change(func(v *core.PoolView) {
-				v.Nodes[0].AdminState, v.Nodes[0].Cut, v.Table.Roster[0].Closed = core.AdminDown, true, true
+				v.Nodes[0].AdminState = core.AdminDown
+				v.Nodes[0].Cut = true
+				v.Table.Roster[0].Closed = true
 			})
 			s.run(10*time.Second, func() { client.receive([]byte(c.upload)) })
 			if len(s.records) > 0 || len(s.loop.longConns) > 0 {
@@ -110,7 +112,8 @@ func TestUnaryCallOfSlowClientIsNotMoved(t *testing.T) {
 	s.node(0).receive([]byte("0\r\nGrpc-Status: 0\r\n\r\n"))
 	s.change(giveAway("/k", core.MovedGroup))
 	s.run(10*time.Second, nil)
-	client.window, client.changed = 1<<20, true
+	client.window = 1 << 20
+	client.changed = true
 	s.run(time.Second, nil)
 	if r := s.last(); r.Moved || !strings.HasSuffix(string(client.out), "Grpc-Status: 0\r\n\r\n") {
 		t.Errorf("the client received %q, record %+v; want Grpc-Status 0 and no move", client.out, r)

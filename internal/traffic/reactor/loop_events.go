@@ -47,7 +47,8 @@ func (l *loop) flushed(c *conn) bool {
 		l.handshake(c)
 		return !c.closed
 	case multiplexing:
-		if l.markDirty(c.stream.session); c.canRead {
+		l.markDirty(c.stream.session)
+		if c.canRead {
 			l.requeue(c)
 		}
 	case awaitingRequest, readingHead:
@@ -91,7 +92,8 @@ func (l *loop) partialWrite(c *conn) {
 		c.exchange.downloadPace.Wait(l.now)
 		l.arm(c, c.exchange.limits.send)
 	case multiplexing:
-		c.stream.session.lastProgress, c.stream.session.lastData = l.now, l.now
+		c.stream.session.lastProgress = l.now
+		c.stream.session.lastData = l.now
 		l.markDirty(c.stream.session)
 	case responding:
 		l.awaitNodeWrite(c.exchange)
@@ -196,7 +198,7 @@ func (l *loop) forceAbort(c *conn) {
 		l.endSession(c.stream.session, errAborted)
 		l.abort(c)
 	}
-	if c.closed || c.toNode && c.state != idle {
+	if c.closed || (c.toNode && c.state != idle) {
 		return // an active node connection is closed with its client
 	}
 	if c.tunnel != nil {
@@ -207,7 +209,8 @@ func (l *loop) forceAbort(c *conn) {
 		l.stopWaiting(ex)
 		if node := ex.node; node != nil {
 			l.untrackResponse(ex, core.FaultClientGone, errAborted)
-			ex.node, node.exchange = nil, nil
+			ex.node = nil
+			node.exchange = nil
 			if c.accounting == wasShed {
 				l.abort(node) // close would leave the unsent data in the kernel
 			}

@@ -12,7 +12,8 @@ import (
 func TestLoopReleasesTheMemoryOfABurst(t *testing.T) {
 	const burst = 3 * slabChunk
 	s := newTestLoop(t, func(set *setup) { set.pool.HeadTimeout = time.Hour }, oneNode)
-	l, freed := s.loop, 0
+	l := s.loop
+	freed := 0
 	l.engine.opts.Freed = func(bytes int) { freed += bytes }
 	for range burst {
 		request := "POST /k HTTP/1.1\r\nHost: h\r\nConnection: close\r\nContent-Length: 8000\r\n\r\n" + strings.Repeat("b", 8000)

@@ -109,7 +109,8 @@ func TestHorizonOfASaturatedLoopFollowsTheOldestUnseenEvent(t *testing.T) {
 	const turn = mono.Time(time.Millisecond)
 	for _, sockets := range []int{maxEvents, 3000, 100_000} {
 		var h horizon
-		seenAt, next := make([]mono.Time, sockets), 0
+		seenAt := make([]mono.Time, sockets)
+		next := 0
 		round := mono.Time(sockets/maxEvents+1) * turn
 		for now := turn; now < 10*round; now += turn {
 			for range maxEvents {

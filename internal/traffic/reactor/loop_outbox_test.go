@@ -168,7 +168,8 @@ func TestOutboxDataIsSentOnce(t *testing.T) {
 		s.loop.requeue(s.conn(c))                     // as if it had used up its read budget in the last turn
 		c.receive([]byte("one "))
 		n.receive([]byte("ack"))
-		m, more := hookKernel(s), true
+		m := hookKernel(s)
+		more := true
 		m.read = func(fd int32) {
 			if fd == n.fd && more {
 				more = false
@@ -220,7 +221,8 @@ func TestPrefetchedResponseReachesClientThatBecameBlocked(t *testing.T) {
 		s.loop.write(s.conn(clients[0]), []byte("update "), nil)
 	}
 	s.turns(2)
-	clients[0].window, clients[0].changed = 1<<20, true
+	clients[0].window = 1 << 20
+	clients[0].changed = true
 	s.turns(2)
 	if got := string(clients[0].out); !strings.HasPrefix(got, "update HTTP/1.1 200 ") || !strings.HasSuffix(got, "ok") {
 		t.Errorf("the client received %q, want \"update \" and then the whole response", got)
@@ -229,7 +231,10 @@ func TestPrefetchedResponseReachesClientThatBecameBlocked(t *testing.T) {
 
 func TestSmallResponseDoesNotWaitForLargeOnes(t *testing.T) {
 	t.Parallel()
-	s := newTestLoop(t, func(set *setup) { set.pool.IdleConns, set.pool.HeadTimeout = 100, time.Hour }, oneNode)
+	s := newTestLoop(t, func(set *setup) {
+		set.pool.IdleConns = 100
+		set.pool.HeadTimeout = time.Hour
+	}, oneNode)
 	s.nodeWindow = 1 << 30
 	const many = 20
 	for range many {

@@ -62,7 +62,8 @@ func (c *conn) awaitsMessage() bool {
 func (l *loop) recvPrefetched(c *conn, b []byte) (int, syscall.Errno) {
 	op := &l.prefetched[c.prefetched-1]
 	n := copy(b, op.B[:op.N])
-	op.B, op.N = op.B[n:], op.N-n
+	op.B = op.B[n:]
+	op.N = op.N - n
 	if op.N == 0 {
 		c.prefetched = 0
 		c.canRead = op.Errno == 0 && (len(op.B) == 0 || c.hup) // the socket may have more

@@ -32,7 +32,8 @@ type heat struct {
 func (h *heat) add(events int, now mono.Time) {
 	if now.Sub(h.since) >= heatWindow {
 		h.hot = h.hot && h.events >= hotEvents/2
-		h.events, h.since = 0, now
+		h.events = 0
+		h.since = now
 	}
 	h.events += events
 	h.hot = h.hot || h.events >= hotEvents

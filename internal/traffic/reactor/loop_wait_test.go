@@ -10,7 +10,10 @@ import (
 const okResponse = "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n"
 
 func TestLoopWithoutWorkRarelyWakesUp(t *testing.T) {
-	s := newTestLoop(t, func(s *setup) { s.listener.IdleTimeout, s.pool.IdleTimeout = time.Hour, time.Hour }, oneNode)
+	s := newTestLoop(t, func(s *setup) {
+		s.listener.IdleTimeout = time.Hour
+		s.pool.IdleTimeout = time.Hour
+	}, oneNode)
 	s.kernel.fullWaits = true
 	notes := 0
 	s.loop.engine.opts.Active = func() { notes++ }
@@ -68,7 +71,10 @@ func TestOnlySlowOrFailedRequestsMakeTheProcessActive(t *testing.T) {
 
 func TestSleepingLoopClosesIdleConnectionsOnTime(t *testing.T) {
 	for _, timeout := range []time.Duration{700 * time.Millisecond, 7 * time.Second, 75 * time.Second} {
-		s := newTestLoop(t, func(s *setup) { s.listener.IdleTimeout, s.pool.IdleTimeout = timeout, 2*timeout }, oneNode)
+		s := newTestLoop(t, func(s *setup) {
+			s.listener.IdleTimeout = timeout
+			s.pool.IdleTimeout = 2 * timeout
+		}, oneNode)
 		c := s.client(1<<20, getRequest)
 		s.kernel.fullWaits = true
 		s.node(0).receive([]byte(okResponse))

@@ -57,7 +57,10 @@ func (l *loop) link(c *conn, slot int64) {
 	w := &l.wheel
 	slot = min(max(slot, w.at+1), w.at+wheelSlots-1)
 	head := &w.slots[slot%wheelSlots]
-	c.slot, c.inWheel, c.prev, c.next = coarse(slot), true, 0, *head
+	c.slot = coarse(slot)
+	c.inWheel = true
+	c.prev = 0
+	c.next = *head
 	if c.next != 0 {
 		l.slab.at(c.next - 1).prev = c.index + 1
 	}
@@ -78,7 +81,9 @@ func (l *loop) unlink(c *conn) {
 	if c.next != 0 {
 		l.slab.at(c.next - 1).prev = c.prev
 	}
-	c.prev, c.next, c.inWheel = 0, 0, false
+	c.prev = 0
+	c.next = 0
+	c.inWheel = false
 	w.n--
 }
 

@@ -117,7 +117,8 @@ func TestAnIdleConnectionIsSmall(t *testing.T) {
 	t.Cleanup(b.close)
 	relays := startProxy(t, serveTCP, b.listen())
 	b.checkHeap("an idle tunnel", 614+slabSlack, func() {
-		c, n := b.dial(relays.addr), b.accept()
+		c := b.dial(relays.addr)
+		n := b.accept()
 		b.write(c, "x")
 		b.expect(n, "x")
 		b.write(n, "x")

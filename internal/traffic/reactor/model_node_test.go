@@ -71,7 +71,7 @@ func (n *fakeNode) act() {
 func (n *fakeNode) readRequests() {
 	w := n.world
 	n.got = append(n.got, n.conn.takeOutput(1+w.rnd.IntN(200_000))...)
-	if n.refusedEarly || n.endsAfterOutput || len(n.output) > 0 || len(n.got) == n.seen && !n.conn.closed {
+	if n.refusedEarly || n.endsAfterOutput || len(n.output) > 0 || (len(n.got) == n.seen && !n.conn.closed) {
 		return
 	}
 	n.seen = len(n.got)
@@ -103,13 +103,15 @@ func (n *fakeNode) readRequests() {
 			n.respond(id, req.Method, want)
 		} else if n.earlyID == "" && w.oneIn(30) {
 			w.logf("a node responds to %s early", id)
-			n.refusedEarly, n.endsAfterOutput = true, true
+			n.refusedEarly = true
+			n.endsAfterOutput = true
 			n.output = fmt.Appendf(nil, "HTTP/1.1 413 No\r\nX-Id: %s\r\nContent-Length: 2\r\nConnection: close\r\n\r\nno", id)
 		}
 		return
 	}
 	if !bytes.Equal(body, pattern(id, len(body))) {
-		at, right := 0, pattern(id, len(body))
+		at := 0
+		right := pattern(id, len(body))
 		for body[at] == right[at] {
 			at++
 		}

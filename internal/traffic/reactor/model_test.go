@@ -49,7 +49,8 @@ func TestLoopOnRandomizedFakeKernel(t *testing.T) {
 	if testing.Short() {
 		n = 50
 	}
-	served, tunneled := 0, 0
+	served := 0
+	tunneled := 0
 	for s := range uint64(n) {
 		w := model(t, s+1, false)
 		if t.Failed() {
@@ -100,7 +101,9 @@ func model(t testing.TB, seed uint64, verbose bool) *world {
 	rnd := rand.New(rand.NewPCG(seed, 1))
 	k := &fakeKernel{t: t, rnd: rnd, now: time.Unix(1_000_000_000, 0)}
 	w := &world{t: t, rnd: rnd, kernel: k, verbose: verbose, mayCut: seed%4 == 0, noFaults: seed%3 == 0, addrs: []string{"192.0.2.11:80", "192.0.2.12:80", slowName + ":80"}}
-	k.step, k.onClose, k.onDial = w.step, w.closed, w.dialled
+	k.step = w.step
+	k.onClose = w.closed
+	k.onDial = w.dialled
 
 	ls := core.ListenerSettings{MaxConns: 20, MaxHead: 8 << 10, MaxFields: 100, HeadTimeout: 2 * time.Second, IdleTimeout: 5 * time.Second,
 		BodyTimeout: 2 * time.Second, SendTimeout: 2 * time.Second, MinBodyRate: rnd.IntN(2) * 100, Upgrades: []string{"websocket"}}
@@ -108,11 +111,19 @@ func model(t testing.TB, seed uint64, verbose bool) *world {
 		MaxInFlight: rnd.IntN(3) * 4, QueueLen: rnd.IntN(4), QueueTimeout: time.Second, IdleConns: int32(rnd.IntN(4)), IdleTimeout: 5 * time.Second,
 		ReplayBody: int32(rnd.IntN(3)) << 13, RetryOn503: core.BusyRetry(rnd.IntN(3))}
 	if w.noFaults {
-		w.noMoreFaults, k.dialsSucceed = true, true
-		ls.MaxConns, ls.MinBodyRate, ps.MaxInFlight = 0, 0, 0
+		w.noMoreFaults = true
+		k.dialsSucceed = true
+		ls.MaxConns = 0
+		ls.MinBodyRate = 0
+		ps.MaxInFlight = 0
 		const long = time.Hour // so that no timeout hides a stuck connection
-		ls.HeadTimeout, ls.IdleTimeout, ls.BodyTimeout, ls.SendTimeout = long, long, long, long
-		ps.ConnectTimeout, ps.HeadTimeout, ps.BodyTimeout = long, long, long
+		ls.HeadTimeout = long
+		ls.IdleTimeout = long
+		ls.BodyTimeout = long
+		ls.SendTimeout = long
+		ps.ConnectTimeout = long
+		ps.HeadTimeout = long
+		ps.BodyTimeout = long
 	}
 	w.lives = []*core.Live{{}, {}, {}}
 	s := snapshot(ls, ps, w.addrs)
@@ -120,7 +131,8 @@ func model(t testing.TB, seed uint64, verbose bool) *world {
 		s.Pools[0].Nodes[i].Live = w.lives[i]
 	}
 	if seed%5 == 0 && !w.noFaults {
-		s.Pools[0].Settings.Moves.LimitsNew, s.Pools[0].Pace.Rate = true, 1
+		s.Pools[0].Settings.Moves.LimitsNew = true
+		s.Pools[0].Pace.Rate = 1
 	}
 	raw := s.Listeners[0]
 	raw.Settings.Protocol = core.ServesTCP
@@ -177,7 +189,7 @@ func model(t testing.TB, seed uint64, verbose bool) *world {
 	}
 	w.noMoreFaults = true
 	for _, c := range w.clients {
-		if w.noFaults && (c.next < len(c.requests) || c.end != nil && (c.tunneled && len(c.end.got) < len(c.end.peer.output))) {
+		if w.noFaults && (c.next < len(c.requests) || (c.end != nil && (c.tunneled && len(c.end.got) < len(c.end.peer.output)))) {
 			t.Errorf("client %d is missing responses (has %d of %d) or tunnel data, want all in a run without faults", c.id, c.next, len(c.requests))
 		}
 	}
@@ -185,7 +197,7 @@ func model(t testing.TB, seed uint64, verbose bool) *world {
 		ln.drain(time.Second, false)
 	}
 	// This outlasts every idle timeout. A node may need longer, to read the data of a client that has since disconnected.
-	for i := 0; i < 400*len(w.engine.loops) || i < 60000 && slices.ContainsFunc(w.engine.loops, func(l *loop) bool { return l.slab.used > 0 }); i++ {
+	for i := 0; i < 400*len(w.engine.loops) || (i < 60000 && slices.ContainsFunc(w.engine.loops, func(l *loop) bool { return l.slab.used > 0 })); i++ {
 		w.turn()
 	}
 	for i, l := range w.engine.loops {
@@ -237,7 +249,8 @@ func (w *world) reload(s *core.Snapshot) {
 	pool.Live = s.Pools[0].Live
 	for at, i := range order {
 		n := &pool.Nodes[at]
-		n.ID, n.Live = core.NodeID(w.addrs[i]), w.lives[i]
+		n.ID = core.NodeID(w.addrs[i])
+		n.Live = w.lives[i]
 		if w.rnd.IntN(5) == 0 {
 			n.Addr = fmt.Sprintf("192.0.2.%d:80", 20+w.rnd.IntN(3))
 		}
@@ -251,7 +264,9 @@ func (w *world) reload(s *core.Snapshot) {
 			w.wasCut = true
 		}
 		if w.mayCut && w.rnd.IntN(8) == 0 {
-			n.Cut, n.EffectiveWeight, n.AdminState = true, 0, core.AdminDown
+			n.Cut = true
+			n.EffectiveWeight = 0
+			n.AdminState = core.AdminDown
 			w.logf("%s is cut", n.ID)
 			w.wasCut = true
 		}
@@ -313,7 +328,8 @@ func (w *world) step() {
 	}
 	for _, f := range w.kernel.fds {
 		if f != nil && f.connecting && (w.noMoreFaults || w.rnd.IntN(3) == 0) {
-			f.connecting, f.changed = false, true
+			f.connecting = false
+			f.changed = true
 		}
 	}
 }
@@ -417,13 +433,15 @@ func newFakeClient(w *world, id int) *fakeClient {
 	switch w.rnd.IntN(6) {
 	case 0:
 		head := fmt.Sprintf(streamHead, id)
-		c.end, c.tunneled = w.newEnd(head, head), true
+		c.end = w.newEnd(head, head)
+		c.tunneled = true
 		return c
 	case 1:
 		name := fmt.Sprintf("c%dup", id)
 		c.end = w.newEnd(name, "")
 		a := fakeRequest{id: name, method: "GET", wantBody: 7}
-		n, framing := 0, ""
+		n := 0
+		framing := ""
 		chunked := w.rnd.IntN(2) == 0
 		if w.rnd.IntN(2) == 0 {
 			a.method, n = "PUT", w.size()
@@ -446,11 +464,13 @@ func newFakeClient(w *world, id int) *fakeClient {
 	}
 	for i := range 1 + w.rnd.IntN(4) {
 		a := fakeRequest{id: fmt.Sprintf("c%dr%d", id, i), method: []string{"GET", "PUT", "POST", "HEAD"}[w.rnd.IntN(4)], wantBody: w.size()}
-		n, chunked := w.size(), w.rnd.IntN(2) == 0
+		n := w.size()
+		chunked := w.rnd.IntN(2) == 0
 		head := fmt.Sprintf("%s /%d/%s HTTP/1.1\r\nHost: h\r\nX-Id: %s\r\n", a.method, a.wantBody, a.id, a.id)
 		switch {
 		case a.method == "GET" || a.method == "HEAD":
-			n, chunked = 0, false
+			n = 0
+			chunked = false
 		case chunked:
 			head += "Transfer-Encoding: chunked\r\n"
 		default:
@@ -527,7 +547,8 @@ func (c *fakeClient) act() {
 	case c.next == len(c.requests), c.sent == len(c.requests) && w.oneIn(20):
 		c.conn.receiveEOF() // it still reads
 		if c.end != nil {
-			c.end.output, c.end.ended = nil, true
+			c.end.output = nil
+			c.end.ended = true
 		}
 	}
 }
@@ -542,7 +563,7 @@ func (c *fakeClient) read() {
 	if c.end != nil && c.upgraded() {
 		return
 	}
-	ended := c.conn.closed && len(c.conn.out) == 0 || c.conn.writeClosed && len(c.conn.out) == 0
+	ended := (c.conn.closed && len(c.conn.out) == 0) || (c.conn.writeClosed && len(c.conn.out) == 0)
 	for c.next < len(c.requests) {
 		a := &c.requests[c.next]
 		if !bytes.Contains(c.got, []byte("\r\n\r\n")) {

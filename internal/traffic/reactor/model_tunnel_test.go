@@ -38,7 +38,9 @@ func (w *world) nodeEnd(id string, f *fakeFD) *fakeEnd {
 	for _, e := range w.ends {
 		if e.id == id && (e.peer == nil || e.peer.unconfirmed) { // an upgrade is a request, and may be tried again
 			n := w.newEnd(id+"'s", "")
-			n.conn, n.peer, e.peer = f, e, n
+			n.conn = f
+			n.peer = e
+			e.peer = n
 			return n
 		}
 	}
@@ -79,7 +81,8 @@ func (e *fakeEnd) act() {
 
 // read consumes and checks the loop's output.
 func (e *fakeEnd) read() {
-	w, f := e.world, e.conn
+	w := e.world
+	f := e.conn
 	if e.neverReads && !f.closed {
 		return
 	}
@@ -91,12 +94,13 @@ func (e *fakeEnd) read() {
 	var all []byte
 	whole := false
 	if e.peer != nil {
-		all, whole = e.peer.output, e.peer.ended
+		all = e.peer.output
+		whole = e.peer.ended
 	}
 	if !bytes.HasPrefix(all, e.got) {
 		w.t.Errorf("tunnel end %s received %d bytes (%.60q), want a prefix of its peer's output", e.id, len(e.got), e.got)
 	}
-	if e.done || len(f.out) > 0 || !f.writeClosed && !f.closed {
+	if e.done || len(f.out) > 0 || (!f.writeClosed && !f.closed) {
 		return
 	}
 	e.done = true
@@ -128,7 +132,9 @@ func (c *fakeClient) upgraded() bool {
 // tunnel accepts an upgrade.
 func (n *fakeNode) tunnel(id string) {
 	n.end = n.world.nodeEnd(id, n.conn)
-	n.end.got, n.got, n.end.unconfirmed = n.got, nil, true
+	n.end.got = n.got
+	n.got = nil
+	n.end.unconfirmed = true
 	n.output = fmt.Appendf(nil, "HTTP/1.1 101 Switching Protocols\r\nX-Id: %s\r\nConnection: upgrade\r\nUpgrade: websocket\r\n\r\n", id)
 }
 
@@ -136,6 +142,7 @@ func (n *fakeNode) tunnel(id string) {
 func (n *fakeNode) readTCP() {
 	if size := len(fmt.Sprintf(streamHead, 0)); len(n.got) >= size {
 		n.end = n.world.nodeEnd(string(n.got[:size]), n.conn)
-		n.end.got, n.got = n.got, nil
+		n.end.got = n.got
+		n.got = nil
 	}
 }

@@ -56,7 +56,9 @@ func newRedirector(host redirectHost, e *Engine) redirector {
 
 func (r *redirector) prepare() {
 	if r.moves == nil {
-		r.partial, r.first, r.moves = map[*tunnel]redirect.Partial{}, map[*tunnel][]byte{}, map[*tunnel]*move{}
+		r.partial = map[*tunnel]redirect.Partial{}
+		r.first = map[*tunnel][]byte{}
+		r.moves = map[*tunnel]*move{}
 		r.limits = map[*tunnel]uint32{}
 	}
 }
@@ -122,7 +124,8 @@ func (r *redirector) moveTunnel(t *tunnel, pool *core.PoolView, to core.NodeRef)
 	switch notice := r.noticeFor(t.client, how, t.Key(), pool, to, t.Route().Port); {
 	case notice == nil || !t.is(followed):
 	case how.CallbackURL == "":
-		m.notice, m.text = notice, how.Text
+		m.notice = notice
+		m.text = how.Text
 	default:
 		m.phase = awaitingCallback
 		question := notice.Question(t.protocol, pool.ID, t.Node(), r.first[t])
@@ -180,7 +183,10 @@ func (r *redirector) moveAnswered(t *tunnel, a redirect.Answer, failure string) 
 	if m.phase != awaitingCallback { // the node was cut meanwhile
 		return
 	}
-	m.phase, m.since, m.message, m.cause = settling, r.host.clock(), a.Message, failure
+	m.phase = settling
+	m.since = r.host.clock()
+	m.message = a.Message
+	m.cause = failure
 	if m.nodeDead {
 		r.dismissNow(t)
 	} else if a.NodeRedirects {
@@ -200,19 +206,23 @@ func (r *redirector) awaitCallback(t *tunnel) bool {
 }
 
 func (r *redirector) continueMove(t *tunnel) {
-	m, f := r.moves[t], r.framingOf(t)
-	waited, blocked := r.host.clock().Sub(m.since), t.client.writeBlocked() || t.node.writeBlocked()
+	m := r.moves[t]
+	f := r.framingOf(t)
+	waited := r.host.clock().Sub(m.since)
+	blocked := t.client.writeBlocked() || t.node.writeBlocked()
 	quiet := m.bytes == t.bytesIn+t.bytesOut && !blocked
 	m.bytes = t.bytesIn + t.bytesOut
 	r.host.arm(t.client, moveTick)
 	switch m.phase {
 	case nodeRedirecting:
 		if waited >= nodeRedirectWait {
-			m.phase, m.since, m.cause = settling, r.host.clock(), causeRedirectIgnored
+			m.phase = settling
+			m.since = r.host.clock()
+			m.cause = causeRedirectIgnored
 		}
 	case settling:
 		between := f.Between(redirect.Node) && !t.node.hasUnread()
-		if waited >= moveDeadline || between && (quiet && f.Between(redirect.Client) || f.Framed(redirect.Node) && r.mustStop(t, t.node)) {
+		if waited >= moveDeadline || (between && ((quiet && f.Between(redirect.Client)) || (f.Framed(redirect.Node) && r.mustStop(t, t.node)))) {
 			r.dismissNow(t)
 		}
 	case dismissed:
@@ -224,7 +234,8 @@ func (r *redirector) continueMove(t *tunnel) {
 		case waited >= 2*leaveWait && !blocked:
 			end := r.host.close
 			if !t.node.writeClosed && !f.Between(redirect.Client) {
-				end, m.cause = r.host.abort, causeMidMessage
+				end = r.host.abort
+				m.cause = causeMidMessage
 			}
 			r.host.endTunnel(t, false, "", end)
 		case waited >= leaveWait && quiet && f.Between(redirect.Client):
@@ -237,12 +248,13 @@ func (c *conn) hasUnread() bool { return c.canRead && !c.eof }
 
 // mustStop reports whether forwarding from this side must stop at the next message boundary.
 func (r *redirector) mustStop(t *tunnel, from *conn) bool {
-	m, f := r.moves[t], r.framingOf(t)
+	m := r.moves[t]
+	f := r.framingOf(t)
 	waited := r.host.clock().Sub(m.since)
 	if !from.toNode {
 		return m.phase == dismissed && waited >= leaveWait
 	}
-	return m.phase == settling && (waited >= bothSidesWait || waited >= quietWait && f.Between(redirect.Client))
+	return m.phase == settling && (waited >= bothSidesWait || (waited >= quietWait && f.Between(redirect.Client)))
 }
 
 func (r *redirector) stopAfter(t *tunnel, to *conn, last []byte) syscall.Errno {
@@ -260,11 +272,12 @@ func (r *redirector) stopAfter(t *tunnel, to *conn, last []byte) syscall.Errno {
 // middle of a message it resets the tunnel instead, so that a partial message is not mistaken for a
 // complete one.
 func (r *redirector) dismissNow(t *tunnel) bool {
-	m, f := r.moves[t], r.framingOf(t)
+	m := r.moves[t]
+	f := r.framingOf(t)
 	if m.phase == dismissed {
 		return true
 	}
-	if !t.client.writeClosed && (!f.Between(redirect.Node) || !f.Framed(redirect.Node) && t.node.hasUnread()) {
+	if !t.client.writeClosed && (!f.Between(redirect.Node) || (!f.Framed(redirect.Node) && t.node.hasUnread())) {
 		r.host.endTunnel(t, true, causeMidMessage, r.host.abort)
 		return false
 	}
@@ -277,7 +290,8 @@ func (r *redirector) dismissNow(t *tunnel) bool {
 
 func (r *redirector) dismiss(t *tunnel) (errno syscall.Errno) {
 	m := r.moves[t]
-	m.phase, m.since = dismissed, r.host.clock()
+	m.phase = dismissed
+	m.since = r.host.clock()
 	t.closedBy(core.ClosedByRoost)
 	redirectMsg := t.protocol.Close(m.message)
 	if m.notice != nil {
@@ -301,10 +315,14 @@ func (r *redirector) endMove(t *tunnel, record *core.Record) {
 	m := r.moves[t]
 	delete(r.moves, t)
 	if m.phase >= nodeRedirecting && !t.client.writeBlocked() {
-		record.Aborted, record.Cause = false, ""
+		record.Aborted = false
+		record.Cause = ""
 		if m.phase == dismissed {
 			r.host.close(t.client) // a reset could overtake the final message
 		}
 	}
-	record.Moved, record.MovedTo, record.MoveCause, record.Cause = true, m.to, m.why, cmp.Or(record.Cause, m.cause)
+	record.Moved = true
+	record.MovedTo = m.to
+	record.MoveCause = m.why
+	record.Cause = cmp.Or(record.Cause, m.cause)
 }

@@ -44,7 +44,8 @@ var errTooManyCallbacks = errors.New("too many calls in progress")
 // ask calls the callback and then runs done on the loop, unless the client's connection has closed.
 // If the call fails, the answer is zero and failure holds text for the access log.
 func (a *callbackCaller) ask(how *core.Redirect, question []byte, client *conn, done func(answer redirect.Answer, failure string)) {
-	e, asked := a.engine, client.token()
+	e := a.engine
+	asked := client.token()
 	if a.calls == maxCallbacks {
 		done(redirect.Answer{}, a.failure(errTooManyCallbacks))
 		return

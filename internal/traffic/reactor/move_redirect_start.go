@@ -61,7 +61,8 @@ func (l *loop) readFirstMessage(t *tunnel) {
 			l.tcpFailed(t, core.StageConnect, core.FaultClientGone, errClientLeft)
 			return
 		}
-		in.B, c.eof = in.B[:len(in.B)+n], n == 0
+		in.B = in.B[:len(in.B)+n]
+		c.eof = n == 0
 	}
 	l.redirectAfterFirstMessage(t)
 }
@@ -89,8 +90,8 @@ func (l *loop) redirectExchange(ex *exchange, input []byte) bool {
 	}
 	notice := l.redirects.startNotice(ex.client, &ex.Record, ex.Pool, ex.Attempt.Node)
 	// Browsers do not follow a 307 in a WebSocket handshake.
-	inFrames := ex.Switched || ex.OpensWebSocket() && (how.Text != "" || how.CallbackURL != "" || ex.HasOrigin())
-	if notice == nil || !inFrames && !ex.MayRedirect() {
+	inFrames := ex.Switched || (ex.OpensWebSocket() && (how.Text != "" || how.CallbackURL != "" || ex.HasOrigin()))
+	if notice == nil || (!inFrames && !ex.MayRedirect()) {
 		return false
 	}
 	l.saveInput(ex.client, input)
@@ -109,7 +110,9 @@ func (l *loop) redirectExchange(ex *exchange, input []byte) bool {
 		if !ex.Switched {
 			out = ex.AppendSwitch(out, l.now)
 		}
-		ex.Close, ex.Record.Upgraded, ex.Record.BytesOut = true, true, int64(len(redirectMsg))
+		ex.Close = true
+		ex.Record.Upgraded = true
+		ex.Record.BytesOut = int64(len(redirectMsg))
 		ex.Record.Status = 101
 		if ex.peer.HTTP2 {
 			ex.Record.Status = 200 // the status that an HTTP/2 client receives
@@ -131,7 +134,8 @@ func (r *redirector) startNotice(c *conn, record *core.Record, pool *core.PoolVi
 // If redirected is false, the client must be proxied instead.
 func (r *redirector) buildRedirect(d *dialing, record *core.Record, notice *redirect.Notice, p redirect.Protocol, first []byte,
 	done func(redirectMsg []byte, redirected bool)) {
-	how, pending := record.Route.Redirect, pendingDial{d, d.id}
+	how := record.Route.Redirect
+	pending := pendingDial{d, d.id}
 	switch p = framingAfter(p, first).Protocol; {
 	case notice == nil:
 		done(nil, false)
@@ -148,11 +152,17 @@ func (r *redirector) buildRedirect(d *dialing, record *core.Record, notice *redi
 }
 
 func (l *loop) sendTCPRedirect(t *tunnel, redirectMsg []byte) {
-	tcp, c, pool := t.session, t.client, t.session.Attempt.Pool
+	tcp := t.session
+	c := t.client
+	pool := t.session.Attempt.Pool
 	pool.NoteUse(tcp.Attempt.Key) // this client will not appear in any census
 	tcp.Abandon()
 	r := tcp.Finish(proxy.LocalReply{}, l.now)
-	r.Reason, r.Moved, r.MovedTo, r.BytesIn, r.BytesOut = "", true, r.Node, int64(len(l.input(c))), int64(len(redirectMsg))
+	r.Reason = ""
+	r.Moved = true
+	r.MovedTo = r.Node
+	r.BytesIn = int64(len(l.input(c)))
+	r.BytesOut = int64(len(redirectMsg))
 	r.Aborted = len(redirectMsg) > 0 && l.write(c, redirectMsg, nil) != 0
 	l.report(r)
 	l.freeTCPSession(tcp)
@@ -167,9 +177,11 @@ func (l *loop) sendExchangeRedirect(ex *exchange, out []byte) {
 	pool := ex.Attempt.Pool
 	pool.NoteUse(ex.Attempt.Key) // this client will not appear in any census
 	ex.Abandon()
-	ex.Record.Moved, ex.Record.MovedTo = true, ex.Record.Node
+	ex.Record.Moved = true
+	ex.Record.MovedTo = ex.Record.Node
 	if errno := l.write(ex.client, out, nil); errno != 0 {
-		ex.Record.Aborted, ex.Close = true, true
+		ex.Record.Aborted = true
+		ex.Close = true
 	}
 	l.endAfterFlush(ex, ex.Close)
 	if pool.Waiting.Load() > 0 {

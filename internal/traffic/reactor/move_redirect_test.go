@@ -135,7 +135,8 @@ func TestMoveLetsSlowClientReadRemainingData(t *testing.T) {
 			m.endsAs(true, causeWriteTimeout)
 			continue
 		}
-		m.c.window, m.c.changed = 100, true
+		m.c.window = 100
+		m.c.changed = true
 		m.endsAs(false, "")
 		m.expectOutput("long\nGO n2\n")
 	}
@@ -187,7 +188,9 @@ func TestReleasedClientGetsNoNodeAddress(t *testing.T) {
 func TestProtocolDetectionWaitsOneSecond(t *testing.T) {
 	s := newTestLoop(t, serveTCP, oneNode)
 	s.snap.Load().Listeners[0].Routes[0].Redirect = &core.Redirect{AtStart: true}
-	slow, silent, gone := s.client(100, ""), s.client(100, ""), s.client(100, "\x10")
+	slow := s.client(100, "")
+	silent := s.client(100, "")
+	gone := s.client(100, "\x10")
 	gone.receiveReset()
 	for _, c := range []byte("\x10\x0e\x00\x04MQTT\x05\x02\x00\x3c\x00\x00\x01a") {
 		slow.receive([]byte{c})
@@ -230,7 +233,8 @@ func TestIdleMovableTunnelIsSmall(t *testing.T) {
 	t.Cleanup(b.close)
 	p := startProxy(t, func(s *setup) { serveTCP(s); s.pool.Moves.Rate = 500 }, b.listen())
 	b.checkHeap("an idle tunnel", 614+slabSlack, func() {
-		c, n := b.dial(p.addr), b.accept()
+		c := b.dial(p.addr)
+		n := b.accept()
 		for _, part := range []string{connect[:5], connect[5:]} {
 			b.write(c, part)
 			b.expect(n, part)
@@ -301,7 +305,10 @@ func TestCutNodeWaitsOneEvictionRoundForCallback(t *testing.T) {
 		s := newKeyedLoop(t)
 		s.snap.Load().Listeners[0].Routes[0].Redirect = &core.Redirect{CallbackURL: s.silentService(), Timeout: time.Hour}
 		c := s.client(100, "a\n")
-		s.changePool(func(p *core.PoolView) { p.Table.Roster[0].Closed, p.Nodes[0].Cut = true, true })
+		s.changePool(func(p *core.PoolView) {
+			p.Table.Roster[0].Closed = true
+			p.Nodes[0].Cut = true
+		})
 		if s.loop.evict(s.snap.Load()); want != "" {
 			s.loop.redirects.moveAnswered(s.conn(c).tunnel, redirect.Answer{Message: []byte(want)}, "")
 		}

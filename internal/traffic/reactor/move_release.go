@@ -50,7 +50,9 @@ func (e *Engine) planRelease(limit time.Duration, atOnce bool) {
 	for _, l := range e.loops {
 		l.post(func(l *loop) {
 			r := &l.ending
-			r.until, r.atOnce, r.last = min(r.until, l.now.Add(span)), r.atOnce || atOnce, l.now
+			r.until = min(r.until, l.now.Add(span))
+			r.atOnce = r.atOnce || atOnce
+			r.last = l.now
 			l.throttle.reschedule()
 			r.admitUntil = r.until
 			if r.atOnce {
@@ -65,12 +67,15 @@ func (e *Engine) warnOfFastRelease(limit, span time.Duration, atOnce bool) {
 	if snapshot == nil {
 		return
 	}
-	flag, before := "--upgrade-drain", time.Duration(0)
+	flag := "--upgrade-drain"
+	before := time.Duration(0)
 	if atOnce {
-		flag, before = "--drain", max(0, e.opts.DrainTime-limit)
+		flag = "--drain"
+		before = max(0, e.opts.DrainTime-limit)
 	}
 	for i := range snapshot.Pools {
-		pool, longest := &snapshot.Pools[i], time.Duration(0)
+		pool := &snapshot.Pools[i]
+		longest := time.Duration(0)
 		for j := 0; j < len(pool.Nodes) && pool.Settings.Moves.Rate > 0; j++ {
 			longest = max(longest, releaseTime(pool, pool.Nodes[j].Live))
 		}
@@ -113,8 +118,9 @@ func (l *loop) releaseSome() {
 // share of those remaining.
 func (l *loop) releaseOfNode(pool *core.PoolView, live *core.Live, share float64) {
 	r := &l.ending
-	list, going := l.longConns[live], r.nodes[live]
-	if list == nil || going == nil && !r.atOnce && r.until.Sub(l.now) > releaseTime(pool, live)+2*maxWait {
+	list := l.longConns[live]
+	going := r.nodes[live]
+	if list == nil || (going == nil && !r.atOnce && r.until.Sub(l.now) > releaseTime(pool, live)+2*maxWait) {
 		return
 	}
 	if going == nil {

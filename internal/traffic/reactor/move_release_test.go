@@ -39,14 +39,15 @@ func TestReleaseIsEvenlyPacedAndMeetsDeadline(t *testing.T) {
 			s.run(1, nil)
 			for i, f := range all {
 				if f != nil && (f.closed || s.conn(f).tunnel.leaving()) {
-					gone, all[i] = append(gone, s.kernel.now), nil
+					gone = append(gone, s.kernel.now)
+					all[i] = nil
 				}
 			}
 		}
 		if len(gone) != c.clients || gone[0].Sub(began) < c.from || busiestSecond(gone) > c.most {
 			t.Errorf("%s: %d clients were released, up to %d per second; want %d, up to %d per second, none before %v", name, len(gone), busiestSecond(gone), c.clients, c.most, c.from)
 		}
-		if !strings.Contains(log.String(), c.advice) || c.advice == "" && log.Len() > 0 {
+		if !strings.Contains(log.String(), c.advice) || (c.advice == "" && log.Len() > 0) {
 			t.Errorf("%s: log = %q, want the advice %q (or an empty log without advice)", name, log.String(), c.advice)
 		}
 		if s.run(releaseMargin-maxWait, nil); len(s.records) != c.clients {

@@ -106,7 +106,8 @@ func (s *straySearch) moveQueued(q *strayQueue, snapshot *core.Snapshot, now mon
 		return true
 	}
 	clear(q.atRate)
-	q.from, q.nextPass = 0, now.Add(passEvery)
+	q.from = 0
+	q.nextPass = now.Add(passEvery)
 	s.host.wakeBy(q.nextPass)
 	return false
 }

@@ -99,7 +99,8 @@ func (s *straySearch) pending() bool { return len(s.lists) > 0 || s.stale > 0 ||
 // one if that is due.
 func (s *straySearch) run(snapshot *core.Snapshot, now mono.Time) {
 	if !s.pending() {
-		s.snapshot, s.rekeyer = nil, rekeyer{}
+		s.snapshot = nil
+		s.rekeyer = rekeyer{}
 		return
 	}
 	if s.rekeyer.update(snapshot) {
@@ -108,8 +109,9 @@ func (s *straySearch) run(snapshot *core.Snapshot, now mono.Time) {
 	share := searchShare
 	s.queues = slices.DeleteFunc(s.queues, func(q *strayQueue) bool { return s.moveQueued(q, snapshot, now, &share) })
 	if len(s.nodes) == 0 {
-		rested, rest := now.Sub(s.endedAt), searchEvery+time.Duration(s.conns)*searchRest
-		if due := s.stale > 0 && rested >= rest || snapshot != s.snapshot && rested >= rest/4; !due {
+		rested := now.Sub(s.endedAt)
+		rest := searchEvery + time.Duration(s.conns)*searchRest
+		if due := (s.stale > 0 && rested >= rest) || (snapshot != s.snapshot && rested >= rest/4); !due {
 			return
 		}
 		s.begin(snapshot)
@@ -129,12 +131,16 @@ func (s *straySearch) forgetKeys() {
 	for _, list := range s.lists {
 		list.keys = nil
 	}
-	s.pools, s.nodes, s.queues = nil, nil, nil
+	s.pools = nil
+	s.nodes = nil
+	s.queues = nil
 	s.connsChanged()
 }
 
 func (s *straySearch) begin(snapshot *core.Snapshot) {
-	s.snapshot, s.conns, s.stale = snapshot, 0, max(0, s.stale-1)
+	s.snapshot = snapshot
+	s.conns = 0
+	s.stale = max(0, s.stale-1)
 	for i := range snapshot.Pools {
 		if view := &snapshot.Pools[i]; view.Settings.Moves.Rate > 0 {
 			s.beginPool(view)
@@ -163,7 +169,8 @@ func (s *straySearch) beginPool(view *core.PoolView) {
 	for live, ref := range refs {
 		list := s.lists[live]
 		if len(list.keys) == 0 || list.hash != view.Table.Hash {
-			list.keys, list.hash = make([]core.KeyHash, len(list.conns)), view.Table.Hash
+			list.keys = make([]core.KeyHash, len(list.conns))
+			list.hash = view.Table.Hash
 		}
 		failed := ref != core.NoNode && view.Nodes[ref].Health == core.Unhealthy
 		s.nodes = append(s.nodes, nodeSearch{pool, ref, list, len(list.conns), pick.StrayWithoutKey(view, ref), failed})
@@ -190,13 +197,15 @@ func (s *straySearch) lastCount(pool core.PoolID) core.Census {
 // searchNode continues the search of one node. It reports whether it finished within the turn's
 // budget.
 func (s *straySearch) searchNode(n *nodeSearch, share *int) bool {
-	list, pool := n.list, n.pool
+	list := n.list
+	pool := n.pool
 	for ; *share > 0; *share-- {
 		n.left = min(n.left, len(list.keys)) - 1
 		if n.left < 0 {
 			return true
 		}
-		key, index := &list.keys[n.left], list.conns[n.left]
+		key := &list.keys[n.left]
+		index := list.conns[n.left]
 		if n.failed && s.host.endIfNodeClosed(s.slab.at(index)) {
 			*share -= moveCost
 			continue
@@ -205,7 +214,8 @@ func (s *straySearch) searchNode(n *nodeSearch, share *int) bool {
 			*share -= hashCost
 			*key = s.hashKey(s.slab.at(index), n)
 		}
-		owner, urgency := core.NoNode, n.keyless
+		owner := core.NoNode
+		urgency := n.keyless
 		if *key != noKey {
 			owner, urgency = pick.Stray(pool.view, *key, n.ref)
 			if name := pool.counter.Add(*key, urgency != pick.AtHome); name && !route.IsSecretKey(s.slab.at(index).route(), s.slab.at(index).key()) {
@@ -258,7 +268,9 @@ func (s *straySearch) end(now mono.Time) {
 		}
 		s.counts.Store(&counts)
 	}
-	s.pools, s.nodes, s.endedAt = nil, nil, now
+	s.pools = nil
+	s.nodes = nil
+	s.endedAt = now
 }
 
 // moveStray starts moving a long connection and returns the cost in search budget. owner is NoNode
@@ -277,7 +289,8 @@ func (l *loop) moveStray(node *conn, pool *core.PoolView, owner core.NodeRef) in
 	if owner != core.NoNode {
 		to = pool.Nodes[owner].ID
 	}
-	ex, urgent := node.exchange, pool.Liveness.IsDead(refOf(pool, node.live()))
+	ex := node.exchange
+	urgent := pool.Liveness.IsDead(refOf(pool, node.live()))
 	l.moveResponse(ex, to, moveCause(pool, node.live(), node.key(), ex.long.rekeyed), urgent)
 	return moveCost
 }

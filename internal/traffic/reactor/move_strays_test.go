@@ -12,7 +12,8 @@ import (
 )
 
 func TestFullStrayQueueKeepsTheFirstKeys(t *testing.T) {
-	q, rnd := newStrayQueue(&core.PoolView{Table: &core.Table{}}), rand.New(rand.NewPCG(1, 1))
+	q := newStrayQueue(&core.PoolView{Table: &core.Table{}})
+	rnd := rand.New(rand.NewPCG(1, 1))
 	var want, got []int
 	for range 5 * maxQueuedStrays {
 		k := core.KeyHash(rnd.Uint64())
@@ -40,14 +41,16 @@ func BenchmarkSearchOfAMillion(b *testing.B) {
 			l.strays = newStraySearch(l, &l.slab, l.longConns)
 			for i := range 10 {
 				n := core.NodeView{ID: core.NodeID(fmt.Sprint("n", i)), Live: &core.Live{}}
-				in.Nodes, pool.Nodes = append(in.Nodes, core.Node{ID: n.ID, Weight: core.WeightOne}), append(pool.Nodes, n)
+				in.Nodes = append(in.Nodes, core.Node{ID: n.ID, Weight: core.WeightOne})
+				pool.Nodes = append(pool.Nodes, n)
 				l.longConns[n.Live] = &longList{pool: "fleet", hash: in.Hash}
 			}
 			table, err := place.Build(nil, in)
 			if err != nil {
 				b.Fatal(err)
 			}
-			pool.Table, pool.Settings.Moves.Rate = table, 500
+			pool.Table = table
+			pool.Settings.Moves.Rate = 500
 			pool.Seal()
 			snapshot := &core.Snapshot{Pools: []core.PoolView{pool}}
 			for i := range 1_000_000 {
@@ -57,7 +60,8 @@ func BenchmarkSearchOfAMillion(b *testing.B) {
 					at = (at + 1) % 10
 				}
 				list := l.longConns[pool.Nodes[at].Live]
-				list.conns, list.keys = append(list.conns, l.slab.take().index), append(list.keys, k)
+				list.conns = append(list.conns, l.slab.take().index)
+				list.keys = append(list.keys, k)
 			}
 			var turns []time.Duration
 			for b.Loop() {

@@ -104,7 +104,8 @@ func (th *throttle) join(d *dialing, rate int, now mono.Time) {
 	*d.phase = phaseThrottled
 	d.backlog = b
 	d.parkedAt = 0
-	if heap.Push(b, d); d.place == 0 {
+	heap.Push(b, d)
+	if d.place == 0 {
 		th.due = 0
 	}
 	th.waiting++
@@ -150,7 +151,8 @@ func (th *throttle) run(now, admitUntil mono.Time) {
 // leave removes d from its backlog and records how long it waited.
 func (th *throttle) leave(d *dialing, now mono.Time) {
 	b := d.backlog
-	if heap.Remove(b, d.place); len(b.dials) == 0 {
+	heap.Remove(b, d.place)
+	if len(b.dials) == 0 {
 		delete(th.backlogs, b.node)
 	}
 	d.backlog = nil
@@ -168,18 +170,21 @@ func (b *backlog) Less(i, j int) bool { return b.dials[i].throttledAt < b.dials[
 
 func (b *backlog) Swap(i, j int) {
 	b.dials[i], b.dials[j] = b.dials[j], b.dials[i]
-	b.dials[i].place, b.dials[j].place = i, j
+	b.dials[i].place = i
+	b.dials[j].place = j
 }
 
 func (b *backlog) Push(x any) {
 	d := x.(*dialing)
-	d.place, b.dials = len(b.dials), append(b.dials, d)
+	d.place = len(b.dials)
+	b.dials = append(b.dials, d)
 }
 
 func (b *backlog) Pop() any {
 	last := len(b.dials) - 1
 	d := b.dials[last]
-	b.dials[last], b.dials = nil, b.dials[:last]
+	b.dials[last] = nil
+	b.dials = b.dials[:last]
 	return d
 }
 
@@ -217,7 +222,7 @@ func (l *loop) joinBacklog(d *dialing, rate int) {
 // Otherwise clients that have already left could use up the whole rate.
 func (l *loop) dropIfClosed(c *conn, gone bool) bool {
 	d := dialingOf(c)
-	if d == nil || *d.phase != phaseThrottled || !gone && !l.closedWithoutData(d) {
+	if d == nil || *d.phase != phaseThrottled || (!gone && !l.closedWithoutData(d)) {
 		return false
 	}
 	l.closeThrottled(d)

@@ -26,7 +26,8 @@ type stormLoop struct {
 func newStormLoop(t *testing.T, change func(*setup), moves core.MoveSettings) stormLoop {
 	s := stormLoop{newTestLoop(t, change, oneNode, otherNode), map[string][]time.Time{}}
 	s.changePool(func(p *core.PoolView) {
-		p.Table.Policy.Owner, p.Table.Policy.HoldFor = core.Available, 3*time.Second
+		p.Table.Policy.Owner = core.Available
+		p.Table.Policy.HoldFor = 3 * time.Second
 		p.Settings.Moves, p.Pace.Rate, p.Settings.HeadTimeout = moves, moves.Rate, time.Minute
 	})
 	dial := s.kernel.onDial
@@ -71,7 +72,8 @@ func TestStormIsAdmittedAtMoveRate(t *testing.T) {
 			s.clients(3*rate, deviceHello)
 			s.run(4*time.Second, nil)
 			at := s.dials[oneNode]
-			most, took := busiestSecond(at), at[len(at)-1].Sub(at[0])
+			most := busiestSecond(at)
+			took := at[len(at)-1].Sub(at[0])
 			if len(at) != 3*rate || most*10 > rate*11 || took > 3050*time.Millisecond {
 				t.Errorf("rate %d: %d dials in %v, up to %d per second; want %d within 3.05 s, at most 10%% over the rate", rate, len(at), took, most, 3*rate)
 			}

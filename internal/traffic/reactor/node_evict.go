@@ -34,7 +34,8 @@ func (l *loop) evict(snapshot *core.Snapshot) {
 	if len(l.longConns)+len(l.exchanges) == 0 {
 		return
 	}
-	left, anyLost := maxEvictions, false
+	left := maxEvictions
+	anyLost := false
 	for i := range snapshot.Pools {
 		for j := range snapshot.Pools[i].Nodes {
 			node := &snapshot.Pools[i].Nodes[j]
@@ -60,7 +61,7 @@ func (l *loop) evict(snapshot *core.Snapshot) {
 					left--
 				case t == nil:
 				// A slow client still has buffered data to read.
-				case lost && !t.client.writeBlocked() || !lost && t.endingSince == 0:
+				case (lost && !t.client.writeBlocked()) || (!lost && t.endingSince == 0):
 					l.evictOne(t, &snapshot.Pools[i], lost)
 					left--
 				}
@@ -86,7 +87,8 @@ func (l *loop) evictReplaced(list *longList, replaced mono.Time, left int) int {
 	for k := len(list.conns) - 1; k >= 0; k-- {
 		c := l.slab.at(list.conns[k])
 		if t := c.tunnel; t != nil && t.Upgraded() && t.endingSince == 0 && c.created < replaced {
-			if left--; left < 0 {
+			left--
+			if left < 0 {
 				return 0
 			}
 			l.shutdownTunnel(t)

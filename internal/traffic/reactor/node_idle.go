@@ -61,7 +61,9 @@ func (l *loop) reuseNode(ex *exchange, conns *idleConns) bool {
 		node = l.getIdle(ex, conns)
 	}
 	if node != nil {
-		ex.node, node.exchange, ex.Reused = node, ex, !node.isStream() || !node.stream.early
+		ex.node = node
+		node.exchange = ex
+		ex.Reused = !node.isStream() || !node.stream.early
 	}
 	return node != nil
 }
@@ -92,7 +94,7 @@ func (l *loop) getIdle(ex *exchange, conns *idleConns) *conn {
 	for len(conns.list) > 0 {
 		node := conns.list[len(conns.list)-1]
 		switch {
-		case node.canRead || node.deadline != 0 && node.deadline <= l.now:
+		case node.canRead || (node.deadline != 0 && node.deadline <= l.now):
 			l.close(node) // also removes it from the list
 			continue
 		case !ex.Repeatable() && !l.safeToReuse(ex, node):
@@ -117,7 +119,8 @@ func (l *loop) putIdle(node *conn, settings *core.PoolSettings) {
 		left = min(left, node.advertisedIdle())
 	}
 	if conns.via != "" {
-		conns.lastPut, l.waitersDue = l.now, true
+		conns.lastPut = l.now
+		l.waitersDue = true
 	}
 	if left <= 0 || settings.IdleConns == 0 || conns.closed || conns.closeNextReturned {
 		conns.closeNextReturned = false
@@ -229,9 +232,11 @@ func (l *loop) emptyIdle(conns *idleConns) {
 
 // idleConnsOf returns the pool of idle connections for the attempt's node.
 func (l *loop) idleConnsOf(a *core.Attempt, secure *core.NodeTLS) *idleConns {
-	all, via := l.idleConns, core.MemberID("")
+	all := l.idleConns
+	via := core.MemberID("")
 	if a.Via != nil {
-		all, via = l.relayedConns, a.Via.Member
+		all = l.relayedConns
+		via = a.Via.Member
 	}
 	ports := all[a.Live]
 	if i := slices.IndexFunc(ports, func(conns *idleConns) bool { return conns.port == a.Port }); i >= 0 {
@@ -251,7 +256,7 @@ func (l *loop) idleConnsOf(a *core.Attempt, secure *core.NodeTLS) *idleConns {
 }
 
 func (conns *idleConns) leadsTo(addr string, secure *core.NodeTLS) bool {
-	return conns.addr == addr && (conns.tls == secure || conns.tls != nil && secure != nil && conns.tls.ID == secure.ID)
+	return conns.addr == addr && (conns.tls == secure || (conns.tls != nil && secure != nil && conns.tls.ID == secure.ID))
 }
 
 // sweepIdle closes idle connections to nodes that were removed from the configuration, were cut,

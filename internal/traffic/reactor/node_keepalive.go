@@ -126,7 +126,8 @@ func (l *loop) idleTimedOut(node *conn) {
 
 // noteIdleEnd records that the node has ended an idle connection. errno is the result of the read.
 func (l *loop) noteIdleEnd(node *conn, errno syscall.Errno) {
-	k, idle := &node.idleConns.keepAlive, l.idleTime(node)
+	k := &node.idleConns.keepAlive
+	idle := l.idleTime(node)
 	if !node.writeClosed && idle < node.advertisedIdle() {
 		k.ignoreAdvertisedUntil = l.now.Add(ignoreAdvertisedFor)
 	}

@@ -88,7 +88,7 @@ func (l *loop) retryElsewhere(ex *exchange) bool {
 // closed, so that no node has started the request.
 func (ex *exchange) canReplay(stale bool) bool {
 	u := &ex.upload
-	return u.replayable && (!ex.Sent || len(u.replay) <= int(ex.Pool.Settings.ReplayBody) && (stale || !ex.client.hup))
+	return u.replayable && (!ex.Sent || (len(u.replay) <= int(ex.Pool.Settings.ReplayBody) && (stale || !ex.client.hup)))
 }
 
 // checkClient checks whether the client has half-closed before a retry. The client's event may
@@ -104,7 +104,8 @@ func (l *loop) checkClient(ex *exchange) {
 		c.tls.socket.drained = false
 	}
 	next, errno := l.readInput(c, 1)
-	if l.saveInput(c, next); errno != 0 && errno != syscall.EAGAIN {
+	l.saveInput(c, next)
+	if errno != 0 && errno != syscall.EAGAIN {
 		c.readAgain()
 	}
 }

@@ -63,10 +63,11 @@ func (l *loop) dialRelayed(d *dialing) {
 		p = &relayPeer{ask: l.startRelayDial}
 		l.relayPeers[member] = p // never removed; there are few member names
 	}
-	loops, reused := len(l.engine.loops), l.recentlyReturned(d)
+	loops := len(l.engine.loops)
+	reused := l.recentlyReturned(d)
 	busy := p.dials >= max(1, maxRelayDials/loops)
 	full := l.now < min(p.fullUntil, p.nextProbe)
-	if busy || full || reused && l.now < max(p.nextGrowth, d.began.Add(relayRetry)) {
+	if busy || full || (reused && l.now < max(p.nextGrowth, d.began.Add(relayRetry))) {
 		l.wait(d, phaseRelayLimit)
 		return
 	}
@@ -80,7 +81,8 @@ func (l *loop) dialRelayed(d *dialing) {
 
 // startRelayDial starts a goroutine that connects through the peer and then runs the bridge.
 func (l *loop) startRelayDial(p *relayPeer, pending pendingDial) {
-	way, limit := *pending.dialing.attempt.Via, pending.dialing.deadline.Sub(l.now)
+	way := *pending.dialing.attempt.Via
+	limit := pending.dialing.deadline.Sub(l.now)
 	way.Port = pending.dialing.attempt.Port
 	l.engine.background.Go(func() {
 		b, err := l.engine.connectRelay(&way, limit)
@@ -142,7 +144,8 @@ func (l *loop) relayDone(p *relayPeer, pending pendingDial, b *bridge, err error
 		return
 	}
 	member := d.attempt.Via.Member
-	d.fault, d.err = core.FaultRelay, fmt.Errorf("relay through %s: %w", member, err)
+	d.fault = core.FaultRelay
+	d.err = fmt.Errorf("relay through %s: %w", member, err)
 	if !full {
 		l.dialFailed(d, d.fault, d.err)
 		return

@@ -38,17 +38,23 @@ const (
 
 func newRelaySite(t *testing.T, room int, takes time.Duration) *relaySite {
 	s := newTestLoop(t, func(set *setup) {
-		set.pool.ConnectTimeout, set.pool.HeadTimeout, set.pool.IdleConns, set.pool.MaxTries = 2*time.Second, 0, 64, 1
+		set.pool.ConnectTimeout = 2 * time.Second
+		set.pool.HeadTimeout = 0
+		set.pool.IdleConns = 64
+		set.pool.MaxTries = 1
 	})
 	snap := s.snap.Load()
-	view, settings := &snap.Listeners[0], snap.Pools[0].Settings
-	snap.Pools, view.Routes = nil, nil
+	view := &snap.Listeners[0]
+	settings := snap.Pools[0].Settings
+	snap.Pools = nil
+	view.Routes = nil
 	for i := range 10 { // a pool for each node, chosen by the host
 		one := snapshot(view.Settings, settings, []string{oneNode})
 		one.Pools[0].Nodes[0].Via = &core.RelayPath{Member: "lb2"}
 		route := one.Listeners[0].Routes[0]
 		route.Pool, route.Match.Hosts = core.PoolRef(i), []string{fmt.Sprint("n", i)}
-		snap.Pools, view.Routes = append(snap.Pools, one.Pools[0]), append(view.Routes, route)
+		snap.Pools = append(snap.Pools, one.Pools[0])
+		view.Routes = append(view.Routes, route)
 	}
 	m := &relaySite{testLoop: s, room: room, takes: takes, response: noContent, due: map[time.Duration][]func(){}}
 	s.loop.engine.opts.Clock = func() (mono.Time, mono.Offset) { return s.loop.engine.started.Add(m.now), 0 }
@@ -86,7 +92,8 @@ func (m *relaySite) connect(p *relayPeer, pending pendingDial) {
 
 func (m *relaySite) request(method string, node int) {
 	request := fmt.Appendf(nil, "%s /%d HTTP/1.1\r\nHost: n%d\r\nConnection: close\r\n\r\n", method, len(m.arrivals), node)
-	m.socket.queue, m.arrivals = append(m.socket.queue, &fakeFD{window: 1 << 20, in: request}), append(m.arrivals, m.now)
+	m.socket.queue = append(m.socket.queue, &fakeFD{window: 1 << 20, in: request})
+	m.arrivals = append(m.arrivals, m.now)
 	m.loop.accept(0)
 }
 
@@ -100,7 +107,8 @@ func (m *relaySite) pass(d time.Duration) {
 			if len(c.out) > 0 {
 				var i int
 				fmt.Sscanf(string(c.takeOutput(1<<20)), "%s /%d", new(string), &i)
-				m.reached, m.longest = m.reached+1, max(m.longest, m.now-m.arrivals[i])
+				m.reached = m.reached + 1
+				m.longest = max(m.longest, m.now-m.arrivals[i])
 				m.work(requestCost, m.takes, func() { c.receive([]byte(m.response)) })
 			}
 		}

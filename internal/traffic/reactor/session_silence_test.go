@@ -23,7 +23,8 @@ func newLoopWithSession(t *testing.T, change func(*setup), nodes ...string) *tes
 		set.pool.Remember = time.Hour
 		change(set)
 	}, nodes...)
-	pool, now := &s.snap.Load().Pools[0], mono.Of(s.kernel.now)
+	pool := &s.snap.Load().Pools[0]
+	now := mono.Of(s.kernel.now)
 	choices.Configure(pool.Live, time.Hour, false, now)
 	pick.Bind(pool, pool.Table.Hash.Sum([]byte("/k")), 0, now)
 	return s
@@ -57,7 +58,9 @@ func TestLimitsOfTheWaitForASilentNode(t *testing.T) {
 	noneWorks := func(p *core.PoolView) {
 		p.RecentlyUp = true
 		for i := range p.Nodes {
-			p.Nodes[i].Health, p.Nodes[i].EffectiveWeight, p.Nodes[i].InGrace = core.Unhealthy, 0, true
+			p.Nodes[i].Health = core.Unhealthy
+			p.Nodes[i].EffectiveWeight = 0
+			p.Nodes[i].InGrace = true
 		}
 	}
 	for name, c := range map[string]struct {
@@ -97,7 +100,10 @@ func TestOnlyRequestsThatWouldBeRetriedUseTheConnectionsToASilentNode(t *testing
 		{"PUT", core.ProtocolH2C, 3, 2},
 		{"GET", core.ProtocolHTTP1, 1, 2},
 	} {
-		s := newLoopWithSession(t, func(set *setup) { set.pool.Protocol, set.pool.MaxTries = c.protocol, c.tries }, oneNode, otherNode)
+		s := newLoopWithSession(t, func(set *setup) {
+			set.pool.Protocol = c.protocol
+			set.pool.MaxTries = c.tries
+		}, oneNode, otherNode)
 		s.client(1<<20, emptyPost)
 		if c.protocol == core.ProtocolHTTP1 {
 			s.node(0).receive([]byte(noContent))
@@ -114,7 +120,8 @@ func TestOnlyRequestsThatWouldBeRetriedUseTheConnectionsToASilentNode(t *testing
 func TestRoomAvoidsConnectionsFromBeforeItsOwnerFellSilent(t *testing.T) {
 	s := newTestLoop(t, nil, oneNode)
 	s.changePool(func(p *core.PoolView) {
-		p.Table.Policy.Owner, p.Table.Policy.HoldFor = core.Available, 3*time.Second
+		p.Table.Policy.Owner = core.Available
+		p.Table.Policy.HoldFor = 3 * time.Second
 		p.Nodes[0].InGrace = true
 	})
 	s.client(1<<20, emptyPost)
@@ -141,11 +148,14 @@ func TestLimitsOfTheWaitForASilentOwner(t *testing.T) {
 		s := newTestLoop(t, nil, oneNode, otherNode)
 		setDoubt := func(inDoubt bool) {
 			s.changePool(func(p *core.PoolView) {
-				p.Table.Policy.Owner, p.Table.Policy.HoldFor = core.Available, c.holdFor
+				p.Table.Policy.Owner = core.Available
+				p.Table.Policy.HoldFor = c.holdFor
 				order := p.Table.Walk(p.Table.Hash.Sum([]byte("/k")))
 				for range c.silentNodes {
 					ref, _ := order.Next()
-					p.Nodes[ref].Health, p.Nodes[ref].EffectiveWeight, p.Nodes[ref].InGrace = core.Unhealthy, 0, inDoubt
+					p.Nodes[ref].Health = core.Unhealthy
+					p.Nodes[ref].EffectiveWeight = 0
+					p.Nodes[ref].InGrace = inDoubt
 				}
 			})
 		}
@@ -179,7 +189,10 @@ func TestRoomTriesItsOwnerAgainAfterSilence(t *testing.T) {
 		{syscall.ECONNREFUSED, core.FullHold, 1},
 	} {
 		s := newTestLoop(t, nil, oneNode)
-		s.changePool(func(p *core.PoolView) { p.Table.Policy.Owner, p.Table.Policy.HoldFor = core.Available, c.holdFor })
+		s.changePool(func(p *core.PoolView) {
+			p.Table.Policy.Owner = core.Available
+			p.Table.Policy.HoldFor = c.holdFor
+		})
 		s.dialsHang = true
 		s.client(1<<20, emptyPost)
 		s.node(0).finishConnect(c.errno)

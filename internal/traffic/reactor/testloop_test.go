@@ -56,7 +56,8 @@ func newTestLoops(t *testing.T, loops int, change func(*setup), nodes ...string)
 	first.Listeners[0].Routes[0].Keys[0].Ops[0] = set.key
 	s.snap.Store(first)
 	s.kernel = &fakeKernel{t: t, deterministic: true, rnd: rand.New(rand.NewPCG(1, 1)), now: time.Unix(1_000_000_000, 0)}
-	s.kernel.step, s.kernel.onClose = func() {}, func(*fakeFD) {}
+	s.kernel.step = func() {}
+	s.kernel.onClose = func(*fakeFD) {}
 	s.kernel.onDial = func(string) *fakeFD {
 		n := &fakeFD{window: s.nodeWindow, connecting: s.dialsHang}
 		s.dialled = append(s.dialled, n)
@@ -65,7 +66,9 @@ func newTestLoops(t *testing.T, loops int, change func(*setup), nodes ...string)
 	e, err := newEngine(Options{Snapshot: &s.snap, Loops: loops, Clock: clockOf(func() time.Time { return s.kernel.now }), Log: slog.New(slog.NewTextHandler(testLog{t}, nil)),
 		Record: func(r *core.Record) {
 			c := *r
-			c.Target, c.Cause, c.Reason = strings.Clone(r.Target), strings.Clone(r.Cause), strings.Clone(r.Reason)
+			c.Target = strings.Clone(r.Target)
+			c.Cause = strings.Clone(r.Cause)
+			c.Reason = strings.Clone(r.Reason)
 			s.records = append(s.records, c)
 		}}, func() (kernel.Kernel, error) { return &fakeLoop{fakeKernel: s.kernel}, nil })
 	if err != nil {
@@ -236,7 +239,8 @@ func TestLateDNSResultDoesNotReachReusedExchange(t *testing.T) {
 	named := *s.snap.Load()
 	named.Pools = append([]core.PoolView(nil), named.Pools...)
 	named.Pools[0].Nodes = append([]core.NodeView(nil), named.Pools[0].Nodes...)
-	named.Pools[0].Nodes[0].Addr, named.Pools[0].Nodes[0].Live = "slow.test:80", &core.Live{}
+	named.Pools[0].Nodes[0].Addr = "slow.test:80"
+	named.Pools[0].Nodes[0].Live = &core.Live{}
 	numeric := s.snap.Swap(&named)
 	s.loop.hostLookups["slow.test"] = nil // being looked up
 	gone := s.client(1<<20, getRequest)
@@ -297,7 +301,8 @@ func TestDrainingListenerAcceptsAllQueuedConnections(t *testing.T) {
 // While a request is queued, a reload may change its nodes to TLS or HTTP/2. It must not go to them in clear text.
 func TestQueuedRequestUsesReloadedNodeProtocol(t *testing.T) {
 	second := make(chan string, core.MaxTries)
-	busy, free := make(chan bool), make(chan bool)
+	busy := make(chan bool)
+	free := make(chan bool)
 	addr := node(t, func(c *net.TCPConn, n int) {
 		br := bufio.NewReader(c)
 		for {
@@ -314,7 +319,11 @@ func TestQueuedRequestUsesReloadedNodeProtocol(t *testing.T) {
 			io.WriteString(c, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
 		}
 	})
-	r := startProxy(t, func(s *setup) { s.pool.MaxInFlight, s.pool.QueueLen, s.pool.QueueTimeout = 1, 10, 10*time.Second }, addr)
+	r := startProxy(t, func(s *setup) {
+		s.pool.MaxInFlight = 1
+		s.pool.QueueLen = 10
+		s.pool.QueueTimeout = 10 * time.Second
+	}, addr)
 	r.dial("GET /first HTTP/1.1\r\nHost: h\r\n\r\n")
 	<-busy
 	r.dial("POST /second HTTP/1.1\r\nHost: h\r\nContent-Length: 4\r\n\r\nbody")
@@ -340,8 +349,12 @@ func TestAClientMayBeBlockedBeforeItHasANode(t *testing.T) {
 		for _, kind := range []string{"raw connection", "partial request", "request", "queued request"} {
 			t.Run(kind+" "+name, func(t *testing.T) {
 				s := newTestLoop(t, func(set *setup) {
-					set.listener.MinBodyRate, set.listener.BodyTimeout, set.listener.SendTimeout = 1<<20, time.Second, time.Second
-					set.pool.MaxInFlight, set.pool.QueueLen, set.pool.QueueTimeout = 1, 5, 10*time.Second
+					set.listener.MinBodyRate = 1 << 20
+					set.listener.BodyTimeout = time.Second
+					set.listener.SendTimeout = time.Second
+					set.pool.MaxInFlight = 1
+					set.pool.QueueLen = 5
+					set.pool.QueueTimeout = 10 * time.Second
 					if kind == "raw connection" {
 						serveTCP(set)
 					}
@@ -366,7 +379,8 @@ func TestAClientMayBeBlockedBeforeItHasANode(t *testing.T) {
 				}
 				s.turns(3)
 				for _, n := range s.dialled {
-					n.connecting, n.changed = false, true
+					n.connecting = false
+					n.changed = true
 				}
 				s.run(20*time.Second, nil)
 				s.end()

@@ -142,7 +142,7 @@ func TestEachTimeoutHasItsOwnErrorReply(t *testing.T) {
 		t.Run(code, func(t *testing.T) {
 			s := newSessionLoop(t, c.change)
 			client := s.send(1<<20, c.send)
-			if r := s.expire(shortTimeout); r.Reason != code || c.status >= 502 && r.Cause == "" {
+			if r := s.expire(shortTimeout); r.Reason != code || (c.status >= 502 && r.Cause == "") {
 				t.Errorf("record = %+v, want reason %s, and a cause if the node failed", r, code)
 			}
 			got := replyOn(client)

@@ -137,5 +137,10 @@ func (t *tlsConn) abandon() {
 
 // fillPeer copies the results of the handshake to p.
 func (t *tlsConn) fillPeer(p *proxy.Peer) {
-	p.TLS, p.SNI, p.ALPN, p.Version, p.Resumed, p.Cert = true, t.sni, t.alpn, t.version, t.resumed, t.cert
+	p.TLS = true
+	p.SNI = t.sni
+	p.ALPN = t.alpn
+	p.Version = t.version
+	p.Resumed = t.resumed
+	p.Cert = t.cert
 }

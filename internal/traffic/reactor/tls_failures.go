@@ -39,7 +39,8 @@ func (l *loop) handshakeFailed(ln *listener, client netip.AddrPort, err error) {
 		return
 	}
 	l.countFailedHandshake(ln, err)
-	log, bound := l.engine.opts.Log, &l.engine.handshakeLog
+	log := l.engine.opts.Log
+	bound := &l.engine.handshakeLog
 	if bound.period.due(l.now) {
 		bound.failed.Store(0)
 	}

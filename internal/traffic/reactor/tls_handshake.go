@@ -160,7 +160,8 @@ func (l *loop) newHandshake(c *conn) *handshake {
 	h := &handshake{engine: l.engine, conn: &tlsConn{}, listener: c.listener,
 		client: netip.AddrPortFrom(c.clientAddr.addr(), c.clientPort), token: c.token(), queuedAt: l.now}
 	h.conn.socket = tlsSocket{loop: l, conn: c, handshake: h}
-	c.state, c.tls = handshaking, h.conn
+	c.state = handshaking
+	c.tls = h.conn
 	return h
 }
 
@@ -240,8 +241,11 @@ func (h *handshake) compute() (err error) {
 	if state.NegotiatedProtocol == pki.ACMEProtocol {
 		return errChallengeAnswered
 	}
-	t.sni, t.alpn, t.cert = state.ServerName, state.NegotiatedProtocol, pki.Names(state.VerifiedChains)
-	t.version, t.resumed = state.Version, state.DidResume
+	t.sni = state.ServerName
+	t.alpn = state.NegotiatedProtocol
+	t.cert = pki.Names(state.VerifiedChains)
+	t.version = state.Version
+	t.resumed = state.DidResume
 	return nil
 }
 
@@ -365,7 +369,8 @@ func (l *loop) handshakeEnded(h *handshake, err error) {
 	default:
 		socket.input = append(socket.input, l.input(c)...)
 		l.freeInput(c)
-		socket.drained, c.canRead = !c.canRead, true // crypto/tls may have buffered the first request
+		socket.drained = !c.canRead
+		c.canRead = true // crypto/tls may have buffered the first request
 		l.handshakeDone(c)
 	}
 }

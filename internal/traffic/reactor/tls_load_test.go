@@ -67,7 +67,8 @@ func benchmarkLateness(b *testing.B, loops int, clients string, budget time.Dura
 	fewest := int64(math.MaxInt64)
 	for b.Loop() {
 		p99, handshakes := runLoad(b, loops, clients)
-		worst, fewest = max(worst, p99), min(fewest, handshakes)
+		worst = max(worst, p99)
+		fewest = min(fewest, handshakes)
 	}
 	b.ReportMetric(worst.Seconds()*1000, "p99-late-ms")
 	b.ReportMetric(float64(fewest)/loadSeconds, "handshakes/s")
@@ -116,7 +117,8 @@ func runLoad(t testing.TB, loops int, clients string) (worstP99 time.Duration, h
 	skipLoadIfShort(t)
 	var ks []*ticking
 	d := openTLS(t, echo, func(d *tlsProxy, _ *core.Snapshot) {
-		d.loops, d.permits = loops, make(chan struct{}, loops)
+		d.loops = loops
+		d.permits = make(chan struct{}, loops)
 		d.wrap = func(inner kernel.Kernel) kernel.Kernel {
 			ks = append(ks, &ticking{Kernel: inner})
 			return ks[len(ks)-1]
@@ -133,7 +135,9 @@ func runLoad(t testing.TB, loops int, clients string) (worstP99 time.Duration, h
 		ks[i].mu.Lock()
 		late := slices.Sorted(slices.Values(ks[i].late))
 		ks[i].mu.Unlock()
-		p50, p99, most := late[len(late)/2], late[len(late)*99/100], late[len(late)-1]
+		p50 := late[len(late)/2]
+		p99 := late[len(late)*99/100]
+		most := late[len(late)-1]
 		t.Logf("loop %d was late by %v (p50), %v (p99), %v at most", i, p50, p99, most)
 		worstP99 = max(worstP99, p99)
 	}

@@ -23,19 +23,23 @@ var (
 )
 
 func (l *loop) startNodeTLS(d *dialing) {
-	node, protocol := *d.node, "http/1.1"
+	node := *d.node
+	protocol := "http/1.1"
 	if d.deadline != 0 {
 		l.arm(node, max(1, d.deadline.Sub(l.now)))
 	}
 	var header []byte // the PROXY header precedes the handshake
 	if local := l.localAddr(d.client, d.settings); d.tunnel != nil {
-		header, protocol = d.tunnel.session.AppendProxy(nil, local), ""
+		header = d.tunnel.session.AppendProxy(nil, local)
+		protocol = ""
 	} else if header = d.exchange.AppendProxy(nil, local); d.http2 {
 		protocol = "h2"
 	}
 	h := l.newHandshake(node)
-	settings, addr := d.settings.TLS, d.attempt.Addr
-	h.output, h.nodeConfig = header, func() (*tls.Config, error) { return h.engine.nodeTLS.config(settings, addr, protocol) }
+	settings := d.settings.TLS
+	addr := d.attempt.Addr
+	h.output = header
+	h.nodeConfig = func() (*tls.Config, error) { return h.engine.nodeTLS.config(settings, addr, protocol) }
 	l.scheduleHandshake(h)
 }
 

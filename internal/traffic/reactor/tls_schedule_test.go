@@ -143,7 +143,9 @@ func TestEvictionFreesAPlaceAfterMemoryHasBecomeShort(t *testing.T) {
 func TestGrowingHandshakeIsClosedWhenMemoryIsOverdrawn(t *testing.T) {
 	d := openSmallTLS(t)
 	used := d.measureMemory()
-	first, second, growing := d.stalledClient(), d.stalledClient(), d.stalledClient()
+	first := d.stalledClient()
+	second := d.stalledClient()
+	growing := d.stalledClient()
 	used.Store(43 << 20)
 	send(t, growing.Conn, "\x14\x03\x03\x00\x01\x01") // ChangeCipherSpec does not end the handshake
 	d.awaitHandshakes(2, 0)
@@ -218,12 +220,14 @@ func TestHandshakesUseAllWorkersAndSkipClientsThatLeft(t *testing.T) {
 func TestStalledHandshakeIsEvictedOnlyForQueuedClients(t *testing.T) {
 	d := openSmallTLS(t)
 	d.measureMemory().Store(33 << 20)
-	protected, slow := d.stalledClient(), d.stalledClient()
+	protected := d.stalledClient()
+	slow := d.stalledClient()
 	d.clock.advance(d.e, handshakeGrace+time.Second)
 	if err := slow.finish(); err != nil {
 		t.Errorf("slow client with an empty queue: %v, want a response", err)
 	}
-	stalled, queued := d.stalledClient(), d.pausedClient()
+	stalled := d.stalledClient()
+	queued := d.pausedClient()
 	d.awaitHandshakes(2, 1)
 	d.clock.advance(d.e, handshakeGrace+time.Second)
 	if q, p, s := queued.finish(), protected.finish(), stalled.finish(); q != nil || p != nil || s == nil {
@@ -236,7 +240,9 @@ func TestHandshakeIsNotEvictedIfAllClientsAreSlow(t *testing.T) {
 	first := d.stalledClient()
 	d.clock.advance(d.e, 9*time.Second)
 	first.finish()
-	_, slow, _ := d.stalledClient(), d.stalledClient(), d.pausedClient()
+	_ = d.stalledClient()
+	slow := d.stalledClient()
+	_ = d.pausedClient()
 	d.awaitHandshakes(2, 1)
 	d.clock.advance(d.e, handshakeGrace+time.Second)
 	if err := slow.finish(); err != nil {
@@ -264,7 +270,9 @@ func TestQueueTimeDoesNotShortenAHandshake(t *testing.T) {
 
 func TestFullHandshakeQueueDropsItsOldestClient(t *testing.T) {
 	d := openSmallTLS(t)
-	first, _, oldest := d.stalledClient(), d.stalledClient(), d.pausedClient()
+	first := d.stalledClient()
+	_ = d.stalledClient()
+	oldest := d.pausedClient()
 	d.awaitHandshakes(2, 1)
 	setHandshakeLimits(d.e, func(s *handshakeScheduler) { s.maxQueuedBytes = s.queuedBytes })
 	newest := d.pausedClient()

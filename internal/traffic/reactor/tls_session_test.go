@@ -80,7 +80,8 @@ func (d *tlsProxy) rawClient() *rawTLSClient {
 	d.t.Helper()
 	var keys bytes.Buffer
 	conf := d.client()
-	conf.KeyLogWriter, conf.MinVersion = &keys, tls.VersionTLS13
+	conf.KeyLogWriter = &keys
+	conf.MinVersion = tls.VersionTLS13
 	f := &rawTLSClient{t: d.t, raw: &tapped{Conn: d.dial()}}
 	f.Conn = d.handshake(f.raw, conf)
 	if f.ConnectionState().CipherSuite != tls.TLS_AES_128_GCM_SHA256 {
@@ -281,7 +282,8 @@ func TestOpenSSLClientGetsKeyUpdateButNoRenegotiation(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.Stdout, s.Stderr = w, w
+		s.Stdout = w
+		s.Stderr = w
 		in, err := s.StdinPipe()
 		if err != nil {
 			t.Fatal(err)

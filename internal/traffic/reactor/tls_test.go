@@ -86,7 +86,8 @@ func openTLS(t testing.TB, node http.HandlerFunc, change func(*tlsProxy, *core.S
 	s := snapshotOf(n.Listener.Addr().String())
 	d := &tlsProxy{t: t, set: &s.Listeners[0].Settings, gone: make(chan struct{}), keys: make(chan string, 64)}
 	cert, pool := certificate(t, p256(t), nil)
-	d.ca, d.conf = pool, &tls.Config{Certificates: []tls.Certificate{cert}, NextProtos: []string{"h2", "http/1.1"}}
+	d.ca = pool
+	d.conf = &tls.Config{Certificates: []tls.Certificate{cert}, NextProtos: []string{"h2", "http/1.1"}}
 	if change != nil {
 		change(d, s)
 	}
@@ -216,11 +217,13 @@ func TestRequestsWorkWithEveryTLSVersionAndKeyType(t *testing.T) {
 	for _, key := range []crypto.Signer{p256(t), rsaKey} {
 		d := openTLS(t, echo, func(d *tlsProxy, s *core.Snapshot) {
 			cert, pool := certificate(t, key, nil)
-			d.ca, d.conf.Certificates = pool, []tls.Certificate{cert}
+			d.ca = pool
+			d.conf.Certificates = []tls.Certificate{cert}
 		})
 		for _, v := range []uint16{tls.VersionTLS12, tls.VersionTLS13} {
 			conf := d.client()
-			conf.MinVersion, conf.MaxVersion = v, v
+			conf.MinVersion = v
+			conf.MaxVersion = v
 			c := d.handshake(d.dial(), conf)
 			br := bufio.NewReader(c)
 			for range 3 {
@@ -262,7 +265,8 @@ func TestHandshakesAndRecordsMayComeByteByByte(t *testing.T) {
 func TestClientIdentityComesFromItsCertificate(t *testing.T) {
 	cert, authorities := certificate(t, p256(t), func(c *x509.Certificate) { c.Subject = pkix.Name{CommonName: "device-7"} })
 	d := openTLS(t, echo, func(d *tlsProxy, s *core.Snapshot) {
-		d.conf.ClientAuth, d.conf.ClientCAs = tls.VerifyClientCertIfGiven, authorities
+		d.conf.ClientAuth = tls.VerifyClientCertIfGiven
+		d.conf.ClientCAs = authorities
 		s.Listeners[0].Routes[0].Keys = []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromCert, Name: "cn"}}, Text: "cert:cn"},
 			{Ops: []core.KeyOp{{From: core.FromSNI}}, Text: "sni"}}
 	})
@@ -322,10 +326,14 @@ func TestPipelinedRequestsGoToNodesOfBothVersions(t *testing.T) {
 	defer two.Close()
 	d := openTLS(t, echo, func(d *tlsProxy, s *core.Snapshot) {
 		other := snapshotOf(two.Listener.Addr().String()).Pools[0]
-		other.ID, other.Settings.Protocol = "two", core.ProtocolH2C
+		other.ID = "two"
+		other.Settings.Protocol = core.ProtocolH2C
 		s.Pools = append(s.Pools, other)
 		first := *s.Listeners[0].Routes[0]
-		first.Name, first.PoolID, first.Pool, first.Match.Methods = "two", "two", 1, []string{"POST"}
+		first.Name = "two"
+		first.PoolID = "two"
+		first.Pool = 1
+		first.Match.Methods = []string{"POST"}
 		s.Listeners[0].Routes = slices.Insert(s.Listeners[0].Routes, 0, &first)
 	})
 	c := d.handshake(d.dial(), d.client())
@@ -433,7 +441,8 @@ func TestHandshakeTimesOut(t *testing.T) {
 
 // Stopping the engine, or closing a client, must end a handshake in any of its stages.
 func TestNoHandshakeOutlivesTheEngine(t *testing.T) {
-	computing, on := make(chan bool, 1), make(chan bool)
+	computing := make(chan bool, 1)
+	on := make(chan bool)
 	d := openTLS(t, echo, func(d *tlsProxy, s *core.Snapshot) {
 		cert := d.conf.Certificates[0]
 		d.conf.GetCertificate = func(h *tls.ClientHelloInfo) (*tls.Certificate, error) {

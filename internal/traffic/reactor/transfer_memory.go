@@ -73,7 +73,8 @@ var errTransferMemory = errors.New("transfers are at their memory limit")
 
 // watchMemory adds the transfer to which c belongs, because it may begin to hold data.
 func (l *loop) watchMemory(c *conn) {
-	client, m := c.client(), &l.transfers
+	client := c.client()
+	m := &l.transfers
 	if client.accounting != notWatched || client.toNode || l.engine.opts.TotalMemory == 0 {
 		return
 	}
@@ -128,13 +129,15 @@ func (l *loop) memoryOf(c *conn) int64 {
 
 // checkTransfers measures the transfers when that is due, and resets some if they are far above their budget.
 func (l *loop) checkTransfers() {
-	m, e := &l.transfers, l.engine
+	m := &l.transfers
+	e := l.engine
 	isDue := l.now >= m.dueAt || m.changed*int64(len(e.loops)) >= e.opts.TotalMemory/32
-	if !isDue || len(m.watched) == 0 && !e.transfersTight.Load() && !e.transfersFull.Load() {
+	if !isDue || (len(m.watched) == 0 && !e.transfersTight.Load() && !e.transfersFull.Load()) {
 		return
 	}
 	own := l.measureTransfers()
-	all, budget := e.heldByTransfers(), e.opts.TotalMemory/8*5
+	all := e.heldByTransfers()
+	budget := e.opts.TotalMemory / 8 * 5
 	if leastBudget := e.opts.TotalMemory / 8; all > leastBudget/2 && e.opts.MemoryInUse != nil {
 		budget = max(budget-e.opts.MemoryInUse()-e.heldBySockets(), leastBudget)
 	}
@@ -165,7 +168,8 @@ func (l *loop) measureTransfers() (sum int64) {
 		kept = append(kept, t)
 		sum += t.bytes
 	}
-	m.watched, m.changed = kept, 0
+	m.watched = kept
+	m.changed = 0
 	m.held.Store(sum)
 	m.dueAt = l.now.Add(max(measureEvery, time.Duration(len(kept))*pausePerTransfer))
 	return sum
@@ -244,7 +248,7 @@ func (l *loop) shedTransfer(client *conn) {
 // mayGrow reports whether a socket may get the buffers of a higher level.
 func (l *loop) mayGrow(to flow.Level) bool {
 	total := l.engine.opts.TotalMemory
-	return total == 0 || int64(to.Buffer()) <= total/128 && !l.engine.transfersTight.Load()
+	return total == 0 || (int64(to.Buffer()) <= total/128 && !l.engine.transfersTight.Load())
 }
 
 // dialsSmall reports whether new node connections start with a small receive buffer. Nodes can fill those buffers
@@ -277,17 +281,18 @@ func (l *loop) fitsInAQuarter(buffers int64, size int) bool {
 // isStalled reports whether a client's transfer waits for its reader, and so may fill a receive buffer without any
 // further read or write.
 func (c *conn) isStalled() bool {
-	node, ex := c.node(), c.exchange
+	node := c.node()
+	ex := c.exchange
 	if node != nil && node.state != connecting {
 		return c.writeBlocked() || node.writeBlocked()
 	}
-	return c.writeBlocked() || c.state == exchanging && !ex.ReqBody.Body.Done()
+	return c.writeBlocked() || (c.state == exchanging && !ex.ReqBody.Body.Done())
 }
 
 // hasBacklog reports whether a client's transfer has data that the loop has yet to read.
 func (c *conn) hasBacklog() bool {
 	node := c.node()
-	return c.hasUnread() || node != nil && node.hasUnread()
+	return c.hasUnread() || (node != nil && node.hasUnread())
 }
 
 // admitsUpload reports whether there is memory for the body of a request that has just arrived.

@@ -135,7 +135,10 @@ func TestSocketsThatAreNotChargedRefuseNoTransfer(t *testing.T) {
 }
 
 func TestBroadcastThatIsOnItsWayResetsNoClient(t *testing.T) {
-	s := newTestLoop(t, func(s *setup) { s.pool.HeadTimeout, s.pool.BodyTimeout = time.Hour, time.Hour }, "10.0.0.1:80")
+	s := newTestLoop(t, func(s *setup) {
+		s.pool.HeadTimeout = time.Hour
+		s.pool.BodyTimeout = time.Hour
+	}, "10.0.0.1:80")
 	s.loop.engine.opts.TotalMemory = 1 << 20
 	const message = 18 << 10
 	var clients []*fakeFD

@@ -80,7 +80,10 @@ func (t *tunnel) other(c *conn) *conn {
 // upgrade turns an exchange into a tunnel. out is the response head, and input holds the bytes that
 // the node sent after it.
 func (l *loop) upgrade(ex *exchange, protocol string, out, input []byte) {
-	client, node, pool, poolID := ex.client, ex.node, ex.Attempt.Pool, ex.Pool.ID
+	client := ex.client
+	node := ex.node
+	pool := ex.Attempt.Pool
+	poolID := ex.Pool.ID
 	t := &tunnel{client: client, node: node, sendTimeout: coarsely(ex.limits.send), halfClosedTimeout: coarsely(ex.Settings().BodyTimeout),
 		bytesIn: ex.ReqBody.Bytes, bytesOut: int64(len(input))}
 	l.engine.opts.Warm.Observe(&ex.Attempt, &ex.Record, l.random(), l.now)
@@ -89,16 +92,22 @@ func (l *loop) upgrade(ex *exchange, protocol string, out, input []byte) {
 		l.engine.opts.Trace(ex.Finish(l.now), ex.Trace)
 	}
 	l.redirects.followUpgrade(t, ex.Settings(), protocol, l.input(t.client), input)
-	client.tunnel, node.tunnel, node.exchange = t, t, nil
-	client.state, node.state = tunneling, tunneling
-	client.bulk, node.bulk = false, false
-	broke, errno := client, l.write(client, out, input)
+	client.tunnel = t
+	node.tunnel = t
+	node.exchange = nil
+	client.state = tunneling
+	node.state = tunneling
+	client.bulk = false
+	node.bulk = false
+	broke := client
+	errno := l.write(client, out, input)
 	l.keepWriteBuf(out)
 	l.freeInput(node)
 	l.freeExchange(ex)
 	if b := l.input(client); errno == 0 && len(b) > 0 {
 		t.bytesIn += int64(len(b))
-		broke, errno = node, l.write(node, b, nil)
+		broke = node
+		errno = l.write(node, b, nil)
 		l.freeInput(client)
 	}
 	if errno != 0 {
@@ -247,7 +256,8 @@ func (l *loop) setTunnelTimeout(t *tunnel, c *conn) {
 		l.arm(c, streamCloseGrace)
 	// While other is blocked, c is not being read, so it may not really be idle.
 	case other.eof && !c.eof && !other.writeBlocked():
-		timeout, idle := t.halfClosedTimeout.duration(), l.tunnelIdleTimeout(c)
+		timeout := t.halfClosedTimeout.duration()
+		idle := l.tunnelIdleTimeout(c)
 		l.arm(c, min(cmp.Or(timeout, idle), cmp.Or(idle, timeout)))
 	default:
 		l.arm(c, l.tunnelIdleTimeout(c))
@@ -405,7 +415,9 @@ func (l *loop) endTunnel(t *tunnel, aborted bool, cause string, end func(*conn))
 	l.untrackLong(t.node)
 	t.Finish(&l.spareRecord, t.bytesIn, t.bytesOut, l.now)
 	t.closedBy(core.ClosedByRoost)
-	l.spareRecord.Aborted, l.spareRecord.Cause, l.spareRecord.ClosedBy = aborted, cause, t.closer()
+	l.spareRecord.Aborted = aborted
+	l.spareRecord.Cause = cause
+	l.spareRecord.ClosedBy = t.closer()
 	explainRefusal(&l.spareRecord, t.client)
 	l.redirects.endMove(t, &l.spareRecord)
 	l.redirects.unfollow(t)

@@ -11,7 +11,8 @@ import (
 )
 
 func TestAKeyIsWarmWhileItHasAConnection(t *testing.T) {
-	s, tracker := newTestLoop(t, nil, "192.0.2.1:80"), warm.New()
+	s := newTestLoop(t, nil, "192.0.2.1:80")
+	tracker := warm.New()
 	s.loop.engine.opts.Warm = tracker
 	const upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
 	s.client(1<<20, "GET /room HTTP/1.1\r\nHost: a\r\n"+upgrade)

@@ -47,7 +47,10 @@ func (l *loop) freeTCPSession(tcp *tcpSession) {
 	l.endDial(&tcp.dialing)
 	tcp.dialing.parkedAt = 0
 	tcp.phase = phaseStarting
-	tcp.peer, tcp.dialing.tunnel, tcp.dialing.client, tcp.dialing.node = proxy.Peer{}, nil, nil, nil
+	tcp.peer = proxy.Peer{}
+	tcp.dialing.tunnel = nil
+	tcp.dialing.client = nil
+	tcp.dialing.node = nil
 	l.freeTCPSessions.Put(tcp, maxFreeTCPSessions)
 }
 
@@ -57,7 +60,8 @@ func (l *loop) routeTCP(c *conn, snapshot *core.Snapshot, settings *core.Listene
 	result, reply := tcp.Accept(snapshot, &tcp.peer, unsafeString(l.input(c)), c.eof, c.created, l.now)
 	if rt := tcp.Record.Route; result == proxy.NeedMore && rt != nil && rt.ReadsMessage() {
 		if why, ok := (*proxy.SearchCost)(&c.discarded).Add(len(l.input(c))); !ok {
-			result, reply = proxy.Reject, why
+			result = proxy.Reject
+			reply = why
 		}
 	}
 	switch result {
@@ -74,7 +78,8 @@ func (l *loop) routeTCP(c *conn, snapshot *core.Snapshot, settings *core.Listene
 
 func (l *loop) startTCP(c *conn, tcp *tcpSession, sendTimeout time.Duration) {
 	t := &tunnel{client: c, session: tcp, sendTimeout: coarsely(sendTimeout)}
-	c.tunnel, c.state = t, tunneling
+	c.tunnel = t
+	c.state = tunneling
 	l.arm(c, 0)
 	if tcp.Lookup != nil {
 		l.lookUpTCP(t)
@@ -97,7 +102,11 @@ func (l *loop) connectTCP(t *tunnel) {
 		tcp.Refresh(l.engine.opts.Snapshot.Load()) // the last attempt may have taken long
 	}
 	d := &tcp.dialing
-	d.tunnel, d.client, d.node, d.settings, d.attempt = t, t.client, &t.node, &tcp.settings, &tcp.Attempt
+	d.tunnel = t
+	d.client = t.client
+	d.node = &t.node
+	d.settings = &tcp.settings
+	d.attempt = &tcp.Attempt
 	switch refusal := tcp.Choose(l.random(), l.now); {
 	case tcp.MayPark(refusal) && l.park(d, tcp.Pool, refusal):
 		return // runWaiter tries again
@@ -114,9 +123,12 @@ func (l *loop) connectTCP(t *tunnel) {
 }
 
 func (l *loop) tcpConnected(t *tunnel) {
-	tcp, client, node := t.session, t.client, t.node
+	tcp := t.session
+	client := t.client
+	node := t.node
 	node.state = tunneling
-	header, first := l.writeBuf[:0], l.input(client)
+	header := l.writeBuf[:0]
+	first := l.input(client)
 	if node.tls == nil { // with TLS, the PROXY header was sent before the handshake
 		header = tcp.AppendProxy(header, l.localAddr(client, &tcp.settings))
 	}
@@ -135,7 +147,8 @@ func (l *loop) tcpConnected(t *tunnel) {
 	l.redirects.followTCP(t, first)
 	t.bytesIn = int64(len(first))
 	l.freeInput(client)
-	pool, poolID := tcp.Attempt.Pool, tcp.Pool.ID
+	pool := tcp.Attempt.Pool
+	poolID := tcp.Pool.ID
 	t.session = nil
 	l.freeTCPSession(tcp)
 	l.startTunnel(t, poolID)
@@ -152,7 +165,8 @@ func (l *loop) tcpFailed(t *tunnel, stage core.Stage, fault core.Fault, err erro
 	}
 	l.endDial(&tcp.dialing)
 	if node := t.node; node != nil {
-		t.node, node.tunnel = nil, nil
+		t.node = nil
+		node.tunnel = nil
 		l.close(node)
 	}
 	pool := tcp.Attempt.Pool

@@ -26,7 +26,8 @@ import (
 )
 
 func serveTCP(s *setup) {
-	s.listener.Protocol, s.key = core.ServesTCP, core.KeyOp{From: core.FromClientIP}
+	s.listener.Protocol = core.ServesTCP
+	s.key = core.KeyOp{From: core.FromClientIP}
 	s.listener.IdleTimeout = 0
 }
 
@@ -78,7 +79,8 @@ func TestSNIIsTheKeyInTLSPassthrough(t *testing.T) {
 	defer srv.Close()
 	p := startProxy(t, func(s *setup) {
 		serveTCP(s)
-		s.hello, s.key = true, core.KeyOp{From: core.FromSNI}
+		s.hello = true
+		s.key = core.KeyOp{From: core.FromSNI}
 	}, srv.Listener.Addr().String())
 	nc, _ := p.dial("")
 	c := tls.Client(slowly{nc}, &tls.Config{ServerName: "Device-7.example", InsecureSkipVerify: true})
@@ -102,10 +104,14 @@ func TestRawTLSConnectionIsRoutedByPlaintext(t *testing.T) {
 	for _, bySNI := range []bool{true, false} {
 		p := startProxy(t, func(s *setup) {
 			serveTCP(s)
-			s.tls, s.listener.ProxyProtocol, s.listener.Trust = &tls.Config{Certificates: []tls.Certificate{cert}}, true, everywhere
-			s.hello, s.key = true, core.KeyOp{From: core.FromSNI}
+			s.tls = &tls.Config{Certificates: []tls.Certificate{cert}}
+			s.listener.ProxyProtocol = true
+			s.listener.Trust = everywhere
+			s.hello = true
+			s.key = core.KeyOp{From: core.FromSNI}
 			if !bySNI {
-				s.hello, s.key = false, core.KeyOp{From: core.FromBytes, Name: "\n"}
+				s.hello = false
+				s.key = core.KeyOp{From: core.FromBytes, Name: "\n"}
 			}
 		}, echoes(t, "hi "))
 		nc, _ := p.dial("PROXY TCP4 192.0.2.1 198.51.100.2 12345 443\r\n")
@@ -150,9 +156,14 @@ func TestRejectedRawClientIsReset(t *testing.T) {
 	}{
 		{"tls_hello_invalid", func(s *setup) { s.hello = true }, "\x16\x03\x01\x00\x05\x02\x00\x00\x01\x00"},
 		{"proxy_untrusted", func(s *setup) { s.listener.ProxyProtocol = true }, ""},
-		{"proxy_invalid", func(s *setup) { s.listener.ProxyProtocol, s.listener.Trust = true, everywhere }, "GET / HTTP/1.1\r\n"},
 		{"proxy_invalid", func(s *setup) {
-			s.listener.ProxyProtocol, s.listener.Trust, s.listener.Protocol = true, everywhere, core.ServesHTTP
+			s.listener.ProxyProtocol = true
+			s.listener.Trust = everywhere
+		}, "GET / HTTP/1.1\r\n"},
+		{"proxy_invalid", func(s *setup) {
+			s.listener.ProxyProtocol = true
+			s.listener.Trust = everywhere
+			s.listener.Protocol = core.ServesHTTP
 		}, "GET / HTTP/1.1\r\n"},
 	} {
 		p := startProxy(t, func(s *setup) { serveTCP(s); c.change(s) }, echoes(t, ""))
@@ -259,7 +270,9 @@ func TestPROXYHeaderSetsClientAddress(t *testing.T) {
 		received := make(chan string, 1)
 		p := startProxy(t, func(s *setup) {
 			serveTCP(s)
-			s.listener.ProxyProtocol, s.listener.Trust, s.pool.SendProxy = true, everywhere, version
+			s.listener.ProxyProtocol = true
+			s.listener.Trust = everywhere
+			s.pool.SendProxy = version
 		}, node(t, func(c *net.TCPConn, _ int) {
 			b, _ := io.ReadAll(c)
 			received <- string(b)
@@ -287,7 +300,9 @@ func TestPROXYHeaderSetsClientAddress(t *testing.T) {
 func TestHTTPWithPROXYHeaders(t *testing.T) {
 	heads := make(chan proxyproto.Header, 2)
 	p := startProxy(t, func(s *setup) {
-		s.listener.ProxyProtocol, s.listener.Trust, s.pool.SendProxy = true, everywhere, 2
+		s.listener.ProxyProtocol = true
+		s.listener.Trust = everywhere
+		s.pool.SendProxy = 2
 	}, node(t, func(c *net.TCPConn, _ int) {
 		br := bufio.NewReader(c)
 		b, _ := br.Peek(52)

@@ -159,7 +159,8 @@ func TestTunnelForwardsBytesUnchanged(t *testing.T) {
 	for seed := range uint64(8) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
 		size := 1 << (10 + rnd.IntN(13))
-		up, down := random(rnd, size), random(rnd, size)
+		up := random(rnd, size)
+		down := random(rnd, size)
 		received := make(chan []byte, 1)
 		p := startProxy(t, nil, upgradingNode(t, "", func(c *net.TCPConn, br *bufio.Reader) {
 			var all sync.WaitGroup

@@ -100,7 +100,8 @@ func FuzzScanIsTheSameForEverySplit(f *testing.F) {
 		}
 		split := whole
 		for s, b := range [][]byte{client, node} {
-			at, last := 0, 0
+			at := 0
+			last := 0
 			for piece := range slices.Chunk(b, int(size)+1) {
 				if end := split.Scan(Side(s), piece); end > 0 {
 					last = at + end

@@ -29,10 +29,14 @@ type packet struct {
 func (f *Framing) scanPackets(s Side, b []byte, mask wsframe.Mask) (end int) {
 	p := &f.Partial[s].packet
 	for i := 0; i < len(b) && f.kinds[s] != opaque; {
-		c, n, ok := b[i]^mask.At(i), 1, true
+		c := b[i] ^ mask.At(i)
+		n := 1
+		ok := true
 		switch {
 		case f.kinds[s] == silent:
-			f.kinds[s], p.header, ok = maybeMQTT, 1, s == Client && c == connect
+			f.kinds[s] = maybeMQTT
+			p.header = 1
+			ok = s == Client && c == connect
 		case p.header > 0:
 			p.left |= uint32(c&0x7f) << (7 * (p.header - 1))
 			p.header++
@@ -53,7 +57,7 @@ func (f *Framing) scanPackets(s Side, b []byte, mask wsframe.Mask) (end int) {
 			p.left -= uint32(n)
 		}
 		i += n
-		if ended := p.header == 0 && p.left == 0; !ok || ended && f.kinds[s] == maybeMQTT {
+		if ended := p.header == 0 && p.left == 0; !ok || (ended && f.kinds[s] == maybeMQTT) {
 			f.stopParsingPackets(s)
 		} else if ended {
 			end = i
@@ -66,7 +70,7 @@ func (f *Framing) scanPackets(s Side, b []byte, mask wsframe.Mask) (end int) {
 // returns false on a mismatch.
 func (f *Framing) matchName(p *packet, c byte) bool {
 	name := "\x00\x04MQTT"
-	p.oldName = p.oldName || p.matched == 1 && c == 6
+	p.oldName = p.oldName || (p.matched == 1 && c == 6)
 	if p.oldName {
 		name = "\x00\x06MQIsdp"
 	}
@@ -74,7 +78,9 @@ func (f *Framing) matchName(p *packet, c byte) bool {
 		p.matched++
 		return c == name[p.matched-1]
 	}
-	p.matched, p.oldName, f.kinds[Client] = 0, false, mqtt3
+	p.matched = 0
+	p.oldName = false
+	f.kinds[Client] = mqtt3
 	if c == 5 {
 		f.kinds[Client] = mqtt5
 	}
@@ -84,7 +90,10 @@ func (f *Framing) matchName(p *packet, c byte) bool {
 	return true
 }
 
-func (f *Framing) stopParsingPackets(s Side) { f.kinds[s], f.Partial[s].packet = opaque, packet{} }
+func (f *Framing) stopParsingPackets(s Side) {
+	f.kinds[s] = opaque
+	f.Partial[s].packet = packet{}
+}
 
 // serverReferencePacket returns a CONNACK or DISCONNECT that refers the client to other servers
 // (MQTT 5.0, 4.11).

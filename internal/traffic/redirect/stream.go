@@ -95,12 +95,15 @@ func (s *Stream) scanMessage(b []byte) (n int) {
 	switch s.prefix {
 	case 0:
 		s.Messages = max(s.Messages, s.Messages+1)
-		s.prefix, n = 1, 1
+		s.prefix = 1
+		n = 1
 	case grpcPrefix:
 		n = int(min(int64(len(b)), int64(s.left)))
 		s.left -= uint32(n)
 	default:
-		s.prefix, s.left, n = s.prefix+1, s.left<<8|uint32(b[0]), 1
+		s.prefix = s.prefix + 1
+		s.left = s.left<<8 | uint32(b[0])
+		n = 1
 	}
 	if s.prefix == grpcPrefix && s.left == 0 {
 		s.prefix = 0

@@ -19,7 +19,8 @@ func TestStreamFindsBoundariesInAnyPieces(t *testing.T) {
 		{GRPC, "\x00\x00\x00\x00\x02ab|\x01\x00\x00\x00\x00|\x00\x00\x00\x01\x00" + strings.Repeat("x", 256) + "|\x00\xff\xff\xff\xffab", 4},
 		{GRPC, strings.Repeat("\x00\x00\x00\x00\x00|", 300), 255},
 	} {
-		body, between := "", map[int]bool{0: true}
+		body := ""
+		between := map[int]bool{0: true}
 		for part := range strings.SplitSeq(c.marked, "|") {
 			between[len(body)] = true
 			body += part

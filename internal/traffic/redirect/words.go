@@ -112,7 +112,8 @@ func (n *Notice) fill(text string) (out []byte) {
 				from, to = v[0], v[1]
 			}
 		}
-		out, text = append(out, to...), text[len(from):]
+		out = append(out, to...)
+		text = text[len(from):]
 	}
 	return out
 }
@@ -121,7 +122,7 @@ func (n *Notice) fill(text string) (out []byte) {
 func escape(s string) string {
 	out := make([]byte, 0, len(s))
 	for _, c := range []byte(s) {
-		if 'a' <= c|0x20 && c|0x20 <= 'z' || '0' <= c && c <= '9' || strings.IndexByte("-._~/:@", c) >= 0 {
+		if ('a' <= c|0x20 && c|0x20 <= 'z') || ('0' <= c && c <= '9') || strings.IndexByte("-._~/:@", c) >= 0 {
 			out = append(out, c)
 		} else {
 			out = fmt.Appendf(out, "%%%02X", c)

@@ -58,7 +58,7 @@ func TestTargetOfUsesPublicHostAndNamedPort(t *testing.T) {
 		{"10.0.0.1:80", "fd00::2", "", "[fd00::2]:80"}, {"10.0.0.1:80", "", "other", ""}, {"unix:/a:1", "b", "", ""}, {"a:1", "b\r\nc", "", ""},
 	} {
 		ports := core.PortsOf(&core.Node{Addr: c[0], Public: c[1]}, map[string]uint16{"mqtt": 1883})
-		if to, ok := TargetOf(&core.NodeView{Addr: c[0], Ports: ports}, c[2]); ok != (c[3] != "") || ok && to.Address != c[3] {
+		if to, ok := TargetOf(&core.NodeView{Addr: c[0], Ports: ports}, c[2]); ok != (c[3] != "") || (ok && to.Address != c[3]) {
 			t.Errorf("TargetOf(address %q, public host %q, port %q) = %+v, %v; want the address %q (empty means none)", c[0], c[1], c[2], to, ok, c[3])
 		}
 	}

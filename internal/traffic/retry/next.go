@@ -92,7 +92,7 @@ func (h *History) decide(f *Facts) Reason {
 // afterBusy decides after a 503 with Retry-After, by which the node states that it has not started on the request.
 func (h *History) afterBusy(f *Facts) Reason {
 	set := &f.Pool.Settings
-	allowed := set.RetryOn503 == core.RetryAll || set.RetryOn503 == core.RetryIdempotent && f.Replay.Idempotent
+	allowed := set.RetryOn503 == core.RetryAll || (set.RetryOn503 == core.RetryIdempotent && f.Replay.Idempotent)
 	switch {
 	case !allowed || set.MaxTries <= 1:
 		return TurnedOff
@@ -163,7 +163,7 @@ func (h *History) afterBrokenConnection(f *Facts) Reason {
 	stale := f.Outcome.ClosedWhileIdle() && !h.MustRedial()
 	h.drop = max(h.drop, harmlessDrop)
 	if f.Outcome.Sent {
-		if h.drop == certainDrop || h.drop == staleDrop && h.droppedBy != node {
+		if h.drop == certainDrop || (h.drop == staleDrop && h.droppedBy != node) {
 			return MayCrashNodes
 		}
 		h.droppedBy = node

@@ -120,7 +120,8 @@ func TestReasonAndCostOfTheLastAttempt(t *testing.T) {
 				c.change(r)
 			}
 			budget := r.Pool.Live.Budget.Tenths.Load()
-			step, reason := core.StepRetry, retry.Answered
+			step := core.StepRetry
+			reason := retry.Answered
 			for outcome := range strings.FieldsSeq(c.attempts) {
 				if step != core.StepRetry {
 					t.Fatalf("attempt %d was not retried, for reason %d", r.Attempts(), reason)

@@ -43,7 +43,7 @@ func (h *History) Rest() time.Duration {
 // that have failed this request.
 func (h *History) IsOutage(p *core.PoolView, r core.Refusal) bool {
 	allOut := p.ActiveNodes == 0
-	down := h.foundDown || h.MustRedial() && allOut
+	down := h.foundDown || (h.MustRedial() && allOut)
 	switch r {
 	case core.RefusedTried:
 		return down
@@ -64,7 +64,7 @@ func (f *Facts) waitsForOwnNode() bool {
 // MetSilence reports whether the attempt has failed without any sign from the node's machine.
 func (f *Facts) MetSilence() bool {
 	o := f.Outcome
-	unanswered := isUnacknowledged(o.Fault) && !f.PeerRefused || o.Fault == core.FaultResolve
+	unanswered := (isUnacknowledged(o.Fault) && !f.PeerRefused) || o.Fault == core.FaultResolve
 	return unanswered && o.Stage <= core.StageHead && f.Attempt.Addr != ""
 }
 

@@ -83,7 +83,8 @@ func TestOnlyAnUnhealthyNodeThatRefusesAGenerationIsLoading(t *testing.T) {
 		r.Attempt = &core.Attempt{Why: core.WhyPanic}
 		r.Outcome = new(outcomes["503"])
 		change(&r.Facts)
-		waits, want := r.WaitsForLoadingNode(&r.Facts), name == "loading"
+		waits := r.WaitsForLoadingNode(&r.Facts)
+		want := name == "loading"
 		if _, reason := r.Next(&r.Facts); waits != want || (reason == retry.NodeLoading) != want {
 			t.Errorf("%s: WaitsForLoadingNode = %t, and the reason is %d; want a loading node: %t", name, waits, reason, want)
 		}

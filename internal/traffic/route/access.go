@@ -136,7 +136,7 @@ func (s *matcher) checkLaterRoutes(lv *core.ListenerView, rt *core.Route, place 
 	other := *r
 	for later, c := range s.candidates(lv, r, place+1) {
 		m := &later.Match
-		if s.rewriter != nil && s.skipsAfterRewrite(later, c) || !Restricts(later) && m.Clients == nil || !matchesConditions(m, r) {
+		if (s.rewriter != nil && s.skipsAfterRewrite(later, c)) || (!Restricts(later) && m.Clients == nil) || !matchesConditions(m, r) {
 			continue
 		}
 		// If the later route matches the path as it is, rt is a deliberate exception from it.

@@ -56,7 +56,8 @@ func TestRestrictedRouteMatchesOtherSpellings(t *testing.T) {
 }
 
 func TestAllowedClientsMatchOnlyThePatternItself(t *testing.T) {
-	lv, r := listenerWith(restricted(routeFor(t, "/admin/*"))), request("GET", "h", "/ADMIN/x", nil)
+	lv := listenerWith(restricted(routeFor(t, "/admin/*")))
+	r := request("GET", "h", "/ADMIN/x", nil)
 	r.Client = netip.MustParseAddr("::ffff:10.1.2.3")
 	if got := Match(lv, r).Name; got != "last" {
 		t.Errorf("Match(/ADMIN/x) for an allowed client = route %s, want last", got)
@@ -129,7 +130,8 @@ func TestPathListsChoicesAndQueryConditions(t *testing.T) {
 		"/r0/u/r" + query: "u r", "/v3/u/r" + query: "u r", "/x/r" + query: " r",
 		"/v1/u/r" + query: "none", "/r0|v3/u/r" + query: "none", "/x/r" + query + "&since=": "none", "/x/r?any": "none", "/x/r?a+b=c&any": "none",
 	} {
-		r, got := request("GET", "h", target, nil), "none"
+		r := request("GET", "h", target, nil)
+		got := "none"
 		if Match(listenerWith(rt), r) == rt {
 			got = r.Captures[0] + " " + r.Captures[1]
 		}
@@ -142,7 +144,8 @@ func TestPathListsChoicesAndQueryConditions(t *testing.T) {
 func TestDecodeAndLowerGiveOneKeyForEverySpelling(t *testing.T) {
 	rt, _ := compile(t, core.Match{Paths: patterns(t, "/p/{pad...}")}, "query:pad", "{pad}")
 	for i := range rt.Keys {
-		rt.Keys[i].Decode, rt.Keys[i].Lower = true, true
+		rt.Keys[i].Decode = true
+		rt.Keys[i].Lower = true
 	}
 	for want, targets := range map[string]string{
 		"größe ä": "/p/Gr%C3%B6%C3%9Fe%20%C3%84 /p/gr%c3%b6%c3%9fe%20%c3%a4 /p/?pad=GR%C3%96%C3%9FE+%C3%A4",

@@ -11,7 +11,8 @@ import (
 
 // Wherever a route with allow would refuse a client, the same route with auth instead must authenticate the client.
 func TestAuthCoversTheSameRequestsAsAllow(t *testing.T) {
-	auth, covered := &core.Auth{Users: "file"}, 0
+	auth := &core.Auth{Users: "file"}
+	covered := 0
 	for seed := range uint64(1000) {
 		random := rand.New(rand.NewPCG(seed, 4))
 		withAllow := &core.ListenerView{Settings: core.ListenerSettings{Restricted: true}}
@@ -54,7 +55,8 @@ func TestAuthCoversTheSameRequestsAsAllow(t *testing.T) {
 }
 
 func TestRedirectToHTTPSPrecedesTheAuthOfRoutesThatDoNotNameTheListener(t *testing.T) {
-	admin, named := routeFor(t, "/admin/*"), routeFor(t, "/*")
+	admin := routeFor(t, "/admin/*")
+	named := routeFor(t, "/*")
 	admin.Auth = &core.Auth{Users: "file"}
 	named.NamesListener = true
 	for target, want := range map[string]*core.Route{"/x": named, "/admin/x": nil, "/ADMIN/x": nil} {

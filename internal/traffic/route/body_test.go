@@ -28,7 +28,8 @@ func bodyRoute(t testing.TB, keys ...string) *core.Route {
 func keyOfBody(rt *core.Route, body string, size func() int) (string, int) {
 	var b BodyScan
 	b.Reset(rt)
-	r, n := &core.Request{Body: &b}, 0
+	r := &core.Request{Body: &b}
+	n := 0
 	for n < len(body) && NeedsMoreBody(rt, r, &b, nil, 0) {
 		piece := []byte(body[n:min(len(body), n+size())])
 		b.Write(piece)
@@ -153,7 +154,8 @@ func TestBodyScanStopsOnceTheKeyIsKnown(t *testing.T) {
 
 func TestBodyScanEndsAtItsLimits(t *testing.T) {
 	const piece, first, last = 64 << 10, `{"input":"hi","a":"`, `","id":"k"}`
-	rt, fill := bodyRoute(t, "json:id", "conversation"), strings.Repeat("x", MaxBodyScan+piece)
+	rt := bodyRoute(t, "json:id", "conversation")
+	fill := strings.Repeat("x", MaxBodyScan+piece)
 	fits := MaxBodyScan - len(first) - len(last) + 1
 	for name, c := range map[string]struct {
 		body, key string
@@ -186,7 +188,9 @@ func agentBody() []byte {
 
 func findKeyIn(t testing.TB, body []byte, keys ...string) func() {
 	var b BodyScan
-	rt, r, scratch := bodyRoute(t, keys...), &core.Request{Body: &b}, make([]byte, 0, core.MaxKey)
+	rt := bodyRoute(t, keys...)
+	r := &core.Request{Body: &b}
+	scratch := make([]byte, 0, core.MaxKey)
 	return func() {
 		b.Reset(rt)
 		b.Write(body)
@@ -222,7 +226,8 @@ func BenchmarkBodyScan(b *testing.B) {
 }
 
 func checkSkip(t *testing.T, k skipper, in []byte) {
-	fast, portable := k, k
+	fast := k
+	portable := k
 	if got, want := fast.skip(in), portable.skipBytes(in); got != want || fast != portable {
 		t.Fatalf("skip(%q) from state %+v = %d with state %+v, want %d with %+v as from skipBytes", in, k, got, fast, want, portable)
 	}
@@ -232,7 +237,8 @@ func TestSkipMatchesPortableCode(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	for range 20_000 {
 		special := []string{`"\{}[]`, `\\\"`, `\`, `[{]}`, "\"[;\xfb\x02|"}[random.IntN(5)]
-		in, rarity := bytes.Repeat([]byte("x"), random.IntN(400)), 1+random.IntN(20)
+		in := bytes.Repeat([]byte("x"), random.IntN(400))
+		rarity := 1 + random.IntN(20)
 		for i := range in {
 			if random.IntN(rarity) == 0 {
 				in[i] = special[random.IntN(len(special))]

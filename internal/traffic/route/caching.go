@@ -91,7 +91,8 @@ func allowsCaching(value string) (allows bool) {
 // CutDirective cuts the first directive from a Cache-Control value (RFC 9111, 5.2). The directive
 // includes its argument, and may be empty.
 func CutDirective[T string | []byte](value T) (directive, name, rest T) {
-	end, quoted := 0, false
+	end := 0
+	quoted := false
 	for ; end < len(value) && (quoted || value[end] != ','); end++ {
 		switch {
 		case value[end] == '"':

@@ -49,7 +49,9 @@ func intersect(lv *core.ListenerView, r *core.Request, paths *pathCandidates, fr
 		}
 	}
 	for from < uint32(len(lv.Routes)) {
-		c, ok, hostMatches := candidate{place: from}, true, false
+		c := candidate{place: from}
+		ok := true
+		hostMatches := false
 		if paths != nil {
 			c, ok = paths.seek(from)
 		}
@@ -58,7 +60,7 @@ func intersect(lv *core.ListenerView, r *core.Request, paths *pathCandidates, fr
 		}
 		if lv.ByHost != nil {
 			from, hostMatches = hosts.seek(c.place)
-			if from == noRoute || paths != nil && from > c.place {
+			if from == noRoute || (paths != nil && from > c.place) {
 				continue
 			}
 			c.place = from

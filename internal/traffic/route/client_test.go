@@ -74,7 +74,8 @@ func TestEarlierClientRouteExemptsFromRestriction(t *testing.T) {
 		"rate":    func(rt *core.Route) { rt.Rates = []core.Rate{{}} },
 		"respond": func(rt *core.Route) { rt.Reply = &core.Reply{Status: 403} },
 	} {
-		closed, app := routeFor(t, "/admin/*", "/metrics"), routeFor(t, "/app/*")
+		closed := routeFor(t, "/admin/*", "/metrics")
+		app := routeFor(t, "/app/*")
 		restrict(closed)
 		app.Rewrite, _ = ParseRewrite("/*", &app.Match)
 		office := officeRoute(t, "/login", "/admin/*")
@@ -99,7 +100,8 @@ func TestEarlierClientRouteExemptsFromRestriction(t *testing.T) {
 }
 
 func TestOtherSpellingsCountOnlyAgainstTheLimitOfTheClient(t *testing.T) {
-	office, public := officeRoute(t, "/login"), routeFor(t, "/login")
+	office := officeRoute(t, "/login")
+	public := routeFor(t, "/login")
 	office.Rates = []core.Rate{{Count: 100}}
 	public.Rates = []core.Rate{{Count: 5}}
 	lv := listenerWith(office, public)
@@ -204,7 +206,8 @@ func TestClientIndexSkipsTheRoutesOfOtherNetworks(t *testing.T) {
 func BenchmarkMatchClients(b *testing.B) {
 	for _, n := range []int{1, 7, 100, 9998} {
 		b.Run(fmt.Sprint(n), func(b *testing.B) {
-			lv, r := listenerWithClients(n), requestFrom(publicClient, "/")
+			lv := listenerWithClients(n)
+			r := requestFrom(publicClient, "/")
 			for b.Loop() {
 				Match(lv, r)
 			}

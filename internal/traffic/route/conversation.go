@@ -62,7 +62,10 @@ const (
 )
 
 func (c *chatSearch) reset() {
-	c.depth, c.capturing, c.ended, c.found = 0, nothing, false, false
+	c.depth = 0
+	c.capturing = nothing
+	c.ended = false
+	c.found = false
 }
 
 // follows reports whether the search needs the items of the container at depth. c may be nil.
@@ -83,12 +86,13 @@ func (c *chatSearch) beginValue(first byte, inArray bool) interest {
 	case c.inPrompt:
 		return c.enterIf(first == '[' && c.depth == listDepth)
 	case c.depth == listDepth:
-		c.n, c.role = 0, roleUnknown
+		c.n = 0
+		c.role = roleUnknown
 		return c.enterIf(first == '{')
 	case c.depth == messageDepth && c.word.is("role"):
 		c.word = shortWord{}
 		return c.captureIf(first == '"', roleName)
-	case c.role == roleOther || c.n == len(c.text) || c.depth == messageDepth && !c.word.is("content"):
+	case c.role == roleOther || c.n == len(c.text) || (c.depth == messageDepth && !c.word.is("content")):
 		return ignore
 	case first == '"':
 		return c.captureIf(inArray || c.word.namesPayload(), messageText)
@@ -98,7 +102,9 @@ func (c *chatSearch) beginValue(first byte, inArray bool) interest {
 
 // beginMember handles a member of the body itself.
 func (c *chatSearch) beginMember(first byte) interest {
-	c.n, c.role, c.inPrompt = 0, roleUser, c.word.is("prompt")
+	c.n = 0
+	c.role = roleUser
+	c.inPrompt = c.word.is("prompt")
 	if first == '"' {
 		return c.captureIf(c.inPrompt || c.word.is("input"), messageText)
 	}
@@ -168,7 +174,8 @@ func (c *chatSearch) endContent() {
 		var sum [8]byte
 		binary.BigEndian.PutUint64(sum[:], uint64(hash.Sum(c.text[:c.n])))
 		hex.Encode(c.key[:], sum[:])
-		c.ended, c.found = true, true
+		c.ended = true
+		c.found = true
 	}
 }
 

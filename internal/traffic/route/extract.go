@@ -43,7 +43,8 @@ func ListedGroup(p *core.KeyProgram, value []byte) string {
 
 func runProgram(p *core.KeyProgram, r *core.Request, dst []byte, now int64) (key []byte, ok bool) {
 	for i := range p.Ops {
-		op, start := &p.Ops[i], len(dst)
+		op := &p.Ops[i]
+		start := len(dst)
 		if dst, ok = appendPart(dst, op, r, now); !ok {
 			return nil, false
 		}
@@ -74,7 +75,8 @@ func decodeFrom(key []byte, start int) []byte {
 	for i := start; i < len(key); i++ {
 		c := key[i]
 		if v, ok := hexOctet(key[i+1:]); c == '%' && ok {
-			c, i = v, i+2
+			c = v
+			i = i + 2
 		}
 		out = append(out, c)
 	}

@@ -319,7 +319,8 @@ func TestMatchingAndFindingKeysAllocateNothing(t *testing.T) {
 		lv := &core.ListenerView{Routes: []*core.Route{rt}, FieldNames: want}
 		r := request("GET", "EXAMPLE.com:80", "/r/app/f%2Fn?room=1&a%20b=x", want, "X-Org: acme", "Cookie: a=b; c=d",
 			"Authorization: Bearer "+jwtOf(`{"org":"acme","nested":{"room":17}}`))
-		r.SNI, r.Cert = "Example.com", &core.CertNames{CommonName: "device-7", DNS: []string{"seven.example.org"}}
+		r.SNI = "Example.com"
+		r.Cert = &core.CertNames{CommonName: "device-7", DNS: []string{"seven.example.org"}}
 		scratch := make([]byte, 0, core.MaxKey)
 		if n := testing.AllocsPerRun(100, func() {
 			if _, ok := Extract(Match(lv, r), r, scratch, 0); !ok {

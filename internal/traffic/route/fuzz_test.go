@@ -106,7 +106,10 @@ func FuzzExtract(f *testing.F) {
 		rest.Match = core.Match{}
 		lv := &core.ListenerView{Routes: []*core.Route{one, &rest}}
 		run := func(r *core.Request, scratch []byte) (string, bool) {
-			r.Method, r.Target, r.Host, r.SNI = "GET", target, host, host
+			r.Method = "GET"
+			r.Target = target
+			r.Host = host
+			r.SNI = host
 			r.Present = 0
 			for i, w := range want {
 				r.Present |= 1 << i

@@ -100,7 +100,8 @@ func EditFields(dst []byte, start int, rules []core.HeaderRule, f *Facts) []byte
 	}
 next:
 	for i := range rules {
-		rule, line := &rules[i], len(dst)
+		rule := &rules[i]
+		line := len(dst)
 		dst = append(append(dst, rule.Name...), ": "...)
 		for j := range rule.Values {
 			var ok bool
@@ -220,4 +221,4 @@ func AppendAddr(dst []byte, a netip.Addr) []byte {
 	return dst[:len(dst)-1]
 }
 
-func isControl(c byte) bool { return c < ' ' && c != '\t' || c == 0x7f }
+func isControl(c byte) bool { return (c < ' ' && c != '\t') || c == 0x7f }

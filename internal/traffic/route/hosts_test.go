@@ -41,7 +41,8 @@ func TestHostIndexAgreesWithLinearScan(t *testing.T) {
 			}
 			r.Captures[5] = "left over"
 			same := r
-			want, got := Match(walked, &r), Match(indexed, &same)
+			want := Match(walked, &r)
+			got := Match(indexed, &same)
 			if got != want || same != r {
 				t.Fatalf("Match(%s %s%s) with the index = %+v and request %+v, want %+v and %+v as in a linear search", r.Method, r.Host, r.Target, got, same, want, r)
 			}
@@ -61,7 +62,7 @@ func TestUnindexableHostsStillMatch(t *testing.T) {
 	lv := &core.ListenerView{Routes: routes, ByHost: indexHosts(routes, 0)}
 	for host, want := range map[string]int{"xfoo": 0, "upper": 1, long: 2, "b": -1, "b.a": 4, strings.Repeat("a.", 3*maxNested) + "a": 4, "a": -1} {
 		got := Match(lv, &core.Request{Method: "GET", Host: host})
-		if want < 0 && got != nil || want >= 0 && got != routes[want] {
+		if (want < 0 && got != nil) || (want >= 0 && got != routes[want]) {
 			t.Errorf("Match for the host %s = %+v, want route %d (-1 means none)", host, got, want)
 		}
 	}

@@ -141,9 +141,12 @@ func (s *jsonScan) inArray() bool { return s.depth > 0 && s.arrays>>(s.depth-1)&
 
 // token handles the first byte of a token, and returns 0 if the next state must see it again.
 func (s *jsonScan) token(b []byte) int {
-	c, closing, item := b[0], byte('}'), atName
+	c := b[0]
+	closing := byte('}')
+	item := atName
 	if s.inArray() {
-		closing, item = ']', atValue
+		closing = ']'
+		item = atValue
 	}
 	switch {
 	case s.state == atValue:
@@ -166,7 +169,8 @@ func (s *jsonScan) token(b []byte) int {
 }
 
 func (s *jsonScan) beginName() {
-	s.state, s.inName = inString, true
+	s.state = inString
+	s.inName = true
 	for i := range s.paths {
 		if p := &s.paths[i]; p.follows(s.depth) {
 			p.beginName()
@@ -182,7 +186,8 @@ func (s *jsonScan) beginName() {
 
 // beginValue offers the value that starts with b to the searches.
 func (s *jsonScan) beginValue(b []byte) {
-	c, wanted := b[0], false
+	c := b[0]
+	wanted := false
 	switch {
 	case isContainer(c) && s.depth == maxJSONDepth:
 		s.stop(BodyTooComplex)
@@ -221,7 +226,8 @@ func (s *jsonScan) beginValue(b []byte) {
 	case isContainer(c):
 		s.beginSkip(skipper{nest: 1})
 	case c == '"' && wanted:
-		s.state, s.inName = inString, false
+		s.state = inString
+		s.inName = false
 	case c == '"':
 		s.beginSkip(skipper{inString: true})
 	default:
@@ -235,11 +241,14 @@ func isContainer(c byte) bool { return c == '{' || c == '[' }
 func (s *jsonScan) beginScalar(b []byte) {
 	switch c := b[0]; {
 	case c == 't':
-		s.state, s.literal = inLiteral, "rue"
+		s.state = inLiteral
+		s.literal = "rue"
 	case c == 'f':
-		s.state, s.literal = inLiteral, "alse"
+		s.state = inLiteral
+		s.literal = "alse"
 	case c == 'n':
-		s.state, s.literal = inLiteral, "ull"
+		s.state = inLiteral
+		s.literal = "ull"
 	case c == '-':
 		s.state = afterMinus
 	case c == '0':
@@ -332,7 +341,9 @@ func (s *jsonScan) beginSkip(k skipper) {
 	}
 	k.nest += s.depth - followed
 	k.maxNest = maxJSONDepth - followed
-	s.skip, s.depth, s.state = k, followed, skipping
+	s.skip = k
+	s.depth = followed
+	s.state = skipping
 	if k.done() {
 		s.state = atComma
 	}
@@ -447,7 +458,9 @@ func decodeSimple(buf, in []byte) (text []byte, n int) {
 // escape handles the byte after a backslash.
 func (s *jsonScan) escape(c byte) {
 	if c == 'u' {
-		s.state, s.code, s.digits = inUnicode, 0, 0
+		s.state = inUnicode
+		s.code = 0
+		s.digits = 0
 		return
 	}
 	if unescaped[c] == 0 {
@@ -476,7 +489,8 @@ func (s *jsonScan) unicodeDigit(c byte) {
 	r := s.code
 	if s.high != 0 {
 		if pair := utf16.DecodeRune(s.high, r); pair != utf8.RuneError {
-			r, s.high = pair, 0
+			r = pair
+			s.high = 0
 		} else {
 			s.loneSurrogate()
 		}
@@ -486,7 +500,8 @@ func (s *jsonScan) unicodeDigit(c byte) {
 	case !utf16.IsSurrogate(r):
 		s.emitRune(r)
 	case r < 0xDC00:
-		s.state, s.high = inString, r
+		s.state = inString
+		s.high = r
 	default:
 		s.loneSurrogate()
 	}
@@ -521,8 +536,10 @@ func (s *jsonScan) literalByte(b []byte) {
 // numberByte continues -?(0|[1-9][0-9]*)(\.[0-9]+)?([eE][+-]?[0-9]+)?, and returns 0 if b is not
 // part of the number.
 func (s *jsonScan) numberByte(b []byte) int {
-	c, at := b[0], s.state
-	digit, whole := isDigit(c), at == afterZero || at == afterInteger
+	c := b[0]
+	at := s.state
+	digit := isDigit(c)
+	whole := at == afterZero || at == afterInteger
 	switch {
 	case at == afterMinus && c == '0':
 		s.state = afterZero
@@ -590,7 +607,8 @@ func (p *pathSearch) beginValue(c byte, inArray bool) interest {
 		p.addName(strconv.AppendUint(digits[:0], uint64(p.levels[p.depth].index), 10))
 		p.levels[p.depth].index++
 	}
-	rest, exact := p.path, false
+	rest := p.path
+	exact := false
 	if p.depth > 0 {
 		rest, exact = p.name.End()
 	}
@@ -609,13 +627,18 @@ func (p *pathSearch) beginValue(c byte, inArray bool) interest {
 }
 
 func (p *pathSearch) add(text []byte) {
-	p.value, p.nonEmpty = appendBytes(p.value, text), true
+	p.value = appendBytes(p.value, text)
+	p.nonEmpty = true
 	if len(p.value) == core.MaxKey {
 		p.end()
 	}
 }
 
-func (p *pathSearch) end() { p.capturing, p.ended, p.found = false, true, p.nonEmpty }
+func (p *pathSearch) end() {
+	p.capturing = false
+	p.ended = true
+	p.found = p.nonEmpty
+}
 
 // appendJSON appends the value at path in a message of a WebSocket or a raw connection. It stops
 // reading after that value, so a message may have any length. more is true if the message ends

@@ -128,7 +128,8 @@ func parseBraces(text string, off int, what string, source func(name string, off
 		if err != nil {
 			return ops, err
 		}
-		if parts++; parts > maxParts {
+		parts++
+		if parts > maxParts {
 			return ops, errorAt(off+i, "a %s has at most %d parts", what, maxParts)
 		}
 		flush()
@@ -159,7 +160,8 @@ func (sc Scope) source(text string, off int, braces bool) (core.KeyOp, error) {
 	if word == "header" || word == "cookie" {
 		arg = strings.TrimLeft(arg, " ") // these names cannot contain spaces
 	}
-	op, argOff := core.KeyOp{Name: arg}, off+len(text)-len(arg)
+	op := core.KeyOp{Name: arg}
+	argOff := off + len(text) - len(arg)
 	switch word {
 	case "path":
 		op.From = core.FromPath
@@ -182,19 +184,24 @@ func (sc Scope) source(text string, off int, braces bool) (core.KeyOp, error) {
 		op.From = core.FromUser
 	case "header":
 		name, err := parseField(arg, argOff)
-		op.From, op.Field = core.FromField, name
+		op.From = core.FromField
+		op.Field = name
 		return op, err
 	case "query":
 		op.From = core.FromQuery
 		return op, checkName(word, arg, argOff)
 	case "cookie":
-		op.From, op.Field = core.FromCookie, "cookie"
+		op.From = core.FromCookie
+		op.Field = "cookie"
 		return op, checkToken(word, arg, argOff)
 	case "jwt":
-		op.From, op.Verify = core.FromJWT, sc.Verify
-		op.Field, op.Token.From = "authorization", core.FromField
+		op.From = core.FromJWT
+		op.Verify = sc.Verify
+		op.Field = "authorization"
+		op.Token.From = core.FromField
 		if sc.Token != nil {
-			op.Field, op.Token = sc.Token.Field, core.Token{From: sc.Token.From, Name: sc.Token.Name}
+			op.Field = sc.Token.Field
+			op.Token = core.Token{From: sc.Token.From, Name: sc.Token.Name}
 		}
 		return op, checkName(word, arg, argOff)
 	case "cert":

@@ -44,7 +44,8 @@ func MatchHead(lv *core.ListenerView, r *core.Request, beforeRedirect bool) (rt 
 
 // AppendPossible appends the routes that a body could select for r, except those that refuse the client.
 func AppendPossible(dst []*core.Route, lv *core.ListenerView, r *core.Request) []*core.Route {
-	s, other := matcher{mode: listing, covering: dst}, *r
+	s := matcher{mode: listing, covering: dst}
+	other := *r
 	s.run(lv, &other)
 	return s.covering
 }
@@ -145,7 +146,7 @@ func (s *matcher) indexed(lv *core.ListenerView, r *core.Request) (_ *core.Route
 // try reports whether the search ends with rt, whose hosts match. If so, it sets r.Captures.
 func (s *matcher) try(lv *core.ListenerView, rt *core.Route, c candidate, r *core.Request) bool {
 	m := &rt.Match
-	if s.beforeRedirect && !rt.NamesListener && rt.Auth == nil && !Refuses(rt, r.Client) || s.rewriter != nil && s.skipsAfterRewrite(rt, c) {
+	if (s.beforeRedirect && !rt.NamesListener && rt.Auth == nil && !Refuses(rt, r.Client)) || (s.rewriter != nil && s.skipsAfterRewrite(rt, c)) {
 		return false
 	}
 	if len(m.Methods)+len(m.Fields)+len(m.Query)+len(m.Clients) > 0 && !matchesConditions(m, r) { // most routes save the call
@@ -155,14 +156,15 @@ func (s *matcher) try(lv *core.ListenerView, rt *core.Route, c candidate, r *cor
 	case len(m.Paths) == 0:
 		clearCaptures(r)
 	case s.dotted || !matchesPaths(m, c, r) || s.findDotSegment(r):
-		if !Restricts(rt) && m.Clients == nil || !resemblesAny(c.patterns(m), r.Path, s.formOf(r)) {
+		if (!Restricts(rt) && m.Clients == nil) || !resemblesAny(c.patterns(m), r.Path, s.formOf(r)) {
 			return false
 		}
 		clearCaptures(r)
 		return s.stopsAtSpelling(lv, rt, c, r)
 	}
 	if s.mode == collecting && m.JSON != nil && lv.Settings.Restricted { // if rt wins, the conditions of those routes are needed too
-		search, other := *s, *r
+		search := *s
+		other := *r
 		search.checkOtherRoutes(lv, c.place, &other)
 	}
 	if s.mode == listing && s.rewriter == nil && !Refuses(rt, r.Client) {
@@ -259,7 +261,7 @@ func matchesHost(pattern, host string) bool {
 // same resource without its content (RFC 9110, 9.3.2) and so belongs on the same home.
 func MatchesMethod(methods []string, method string) bool {
 	for _, m := range methods {
-		if m == method || m == "GET" && method == "HEAD" {
+		if m == method || (m == "GET" && method == "HEAD") {
 			return true
 		}
 	}
@@ -269,7 +271,7 @@ func MatchesMethod(methods []string, method string) bool {
 func matchesFields(fields []core.FieldMatch, r *core.Request) bool {
 	for i := range fields {
 		f := &fields[i]
-		if has := r.Present&(1<<f.Slot) != 0; has == f.Absent || f.Exact != "" && r.Fields[f.Slot] != f.Exact {
+		if has := r.Present&(1<<f.Slot) != 0; has == f.Absent || (f.Exact != "" && r.Fields[f.Slot] != f.Exact) {
 			return false
 		}
 	}
@@ -279,7 +281,7 @@ func matchesFields(fields []core.FieldMatch, r *core.Request) bool {
 func matchesQuery(params []core.FieldMatch, raw string) bool {
 	for i := range params {
 		p := &params[i]
-		if value, has := findParam(raw, p.Name); has == p.Absent || p.Exact != "" && !decodesTo(value, p.Exact) {
+		if value, has := findParam(raw, p.Name); has == p.Absent || (p.Exact != "" && !decodesTo(value, p.Exact)) {
 			return false
 		}
 	}
@@ -302,7 +304,7 @@ func matchesPath(pattern []core.Segment, path string, captures *[core.MaxCapture
 			part, rest, more = strings.Cut(rest, "/")
 		}
 		if seg.Capture < 0 {
-			if !seg.Choice && part != seg.Literal || seg.Choice && !IsChoice(seg.Literal, part) {
+			if (!seg.Choice && part != seg.Literal) || (seg.Choice && !IsChoice(seg.Literal, part)) {
 				return false
 			}
 			continue

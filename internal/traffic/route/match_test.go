@@ -50,7 +50,8 @@ func request(method, host, target string, want []string, fields ...string) *core
 		name, value, _ := strings.Cut(f, ": ")
 		for i, w := range want {
 			if strings.EqualFold(w, name) && r.Present&(1<<i) == 0 {
-				r.Fields[i], r.Present = value, r.Present|1<<i
+				r.Fields[i] = value
+				r.Present = r.Present | 1<<i
 			}
 		}
 	}
@@ -308,7 +309,10 @@ func TestMatchAgreesWithAModelOfRegularExpressions(t *testing.T) {
 	path := rapid.Map(rapid.SliceOfN(piece, 0, 8), func(p []string) string { return "/" + strings.Join(p, "") })
 	host := rapid.SampledFrom([]string{"", "a.b", "x.a.b", "A.B:80", "b", "*.b", "*.a.b"})
 	rapid.Check(t, func(t *rapid.T) {
-		text, hostPattern, target, reqHost := pattern.Draw(t, "pattern"), host.Draw(t, "host pattern"), path.Draw(t, "path"), host.Draw(t, "host")
+		text := pattern.Draw(t, "pattern")
+		hostPattern := host.Draw(t, "host pattern")
+		target := path.Draw(t, "path")
+		reqHost := host.Draw(t, "host")
 		hostPattern = strings.ToLower(Hostname(hostPattern))
 		segs, err := ParsePattern(text)
 		if err != nil {

@@ -51,7 +51,7 @@ func memberInAnyPieces(t *testing.T, path string, keys *core.Route, body string,
 	random := rand.New(rand.NewPCG(seed, 0))
 	for _, size := range []func() int{always(1), always(64), func() int { return 1 + random.IntN(300) }} {
 		got, key := scanMember(path, keys, body, size)
-		if got != want || got.fault == NoBodyFault && key != wantKey {
+		if got != want || (got.fault == NoBodyFault && key != wantKey) {
 			t.Fatalf("member %s of %.200q in pieces = %+v with key %q, want %+v with key %q", path, body, got, key, want, wantKey)
 		}
 	}
@@ -64,8 +64,11 @@ type memberCase struct {
 }
 
 func memberCases() []memberCase {
-	big, absent, other := textMember("big"), memberResult{}, memberResult{kind: MemberOther}
-	ambiguous, invalid := memberResult{fault: BodyAmbiguous}, memberResult{fault: BodyInvalid}
+	big := textMember("big")
+	absent := memberResult{}
+	other := memberResult{kind: MemberOther}
+	ambiguous := memberResult{fault: BodyAmbiguous}
+	invalid := memberResult{fault: BodyInvalid}
 	return []memberCase{
 		{"model", `{"model":"big"}`, big},
 		{"model", " {\"a\":[\"}\\\"\"] , \"m\\u006fdel\" : \"b\\u0069g\" }\r\n", big},
@@ -208,7 +211,7 @@ func randomObject(random *rand.Rand, depth int) string {
 		value := pick(`"big"`, `"user"`, `"\\"`, `"\",\"kind\":\"x"`, `"}]\\\""`, `"\ud83d\ude00\ud83d"`, `"`+strings.Repeat(`{\"`, 50)+`"`, "null", "false", "-0.5")
 		switch kind := random.IntN(5); {
 		case depth == 4:
-		case kind < 2 || depth == 0 && kind < 4:
+		case kind < 2 || (depth == 0 && kind < 4):
 			value = randomObject(random, depth+1)
 		case kind == 2:
 			value = "[" + randomObject(random, depth+1) + "," + value + "]"
@@ -221,7 +224,8 @@ func randomObject(random *rand.Rand, depth int) string {
 func TestAcceptedMembersAgreeWithEncodingJSON(t *testing.T) {
 	random := rand.New(rand.NewPCG(49, 7))
 	keys := []*core.Route{{}, bodyRoute(t, "conversation"), bodyRoute(t, "json:task.a", "json:a.kind")}
-	faults, kinds := map[BodyFault]int{}, map[MemberKind]int{}
+	faults := map[BodyFault]int{}
+	kinds := map[MemberKind]int{}
 	for i := range 20_000 {
 		body := randomObject(random, 0)
 		for range max(random.IntN(4)-1, 0) { // damage half of the bodies
@@ -266,7 +270,8 @@ func routeOfBody(lv *core.ListenerView, client, target, body string) (name strin
 }
 
 func TestRoutesWithMembersKeepTheirOrder(t *testing.T) {
-	early, rest := routeFor(t, "/v1/audio/*"), routeFor(t, "/v1/*")
+	early := routeFor(t, "/v1/audio/*")
+	rest := routeFor(t, "/v1/*")
 	early.Name = "early"
 	rest.Name = "rest"
 	lv := listenerWith(early,

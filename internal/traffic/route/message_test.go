@@ -50,7 +50,9 @@ func TestKeysInMessages(t *testing.T) {
 		{"json:a", strings.Repeat("[", 100), ""},
 		{"json:a", strings.Repeat(" ", core.MaxMessage) + `{"a":1}`, ""},
 	} {
-		rt, r, scratch := messageRoute(t, c[0]), &core.Request{First: c[1]}, make([]byte, 0, core.MaxKey)
+		rt := messageRoute(t, c[0])
+		r := &core.Request{First: c[1]}
+		scratch := make([]byte, 0, core.MaxKey)
 		if got := keyOfEverySplit(t, rt, c[1]); got != c[2] || NeedsMoreBytes(rt, r, nil, 0) {
 			t.Errorf("key %s of %.60q = %q with NeedsMoreBytes = %t, want %q and false", c[0], c[1], got, NeedsMoreBytes(rt, r, nil, 0), c[2])
 		}
@@ -67,7 +69,9 @@ func TestKeysInMessages(t *testing.T) {
 
 // groupOfConnect returns a function that extracts a key from an MQTT user name, with a regular expression and a lookup file.
 func groupOfConnect(t testing.TB, groups map[string]string, want string) func() {
-	rt, r, scratch := messageRoute(t, "mqtt:username"), &core.Request{First: connect5}, make([]byte, 0, core.MaxKey)
+	rt := messageRoute(t, "mqtt:username")
+	r := &core.Request{First: connect5}
+	scratch := make([]byte, 0, core.MaxKey)
 	rt.Keys[0].Regexp, _ = ParseRegexp("^([^/]+)/")
 	rt.Keys[0].Lookup = &core.Lookup{Groups: groups}
 	return func() {
@@ -108,7 +112,8 @@ func FuzzJSONKey(f *testing.F) {
 	f.Add(`{"b":[1,{"c":"\n"}],"a":"x\ty"}`)
 	f.Add(`{"a":12e3}`)
 	f.Add(`{"a":[0,"\ud83d\ude00"]}`)
-	flat, deep := messageRoute(f, "json:a"), messageRoute(f, "json:a.1")
+	flat := messageRoute(f, "json:a")
+	deep := messageRoute(f, "json:a.1")
 	f.Fuzz(func(t *testing.T, in string) {
 		keyOfEverySplit(t, deep, in)
 		got := keyOfEverySplit(t, flat, in)

@@ -64,7 +64,8 @@ func hexOctet[T string | []byte](s T) (v byte, ok bool) {
 	if len(s) < 2 {
 		return 0, false
 	}
-	hi, lo := hexDigit(s[0]), hexDigit(s[1])
+	hi := hexDigit(s[0])
+	lo := hexDigit(s[1])
 	return hi<<4 | lo, hi < 16 && lo < 16
 }
 
@@ -84,7 +85,7 @@ func hexDigit(c byte) byte {
 // unreserved reports whether c has the same meaning with or without percent-encoding (RFC 3986,
 // 2.3).
 func unreserved(c byte) bool {
-	return 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9' || c == '-' || c == '.' || c == '_' || c == '~'
+	return ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9') || c == '-' || c == '.' || c == '_' || c == '~'
 }
 
 // hasDotSegment reports whether a node could find a "." or ".." segment in a normalized path. Some

@@ -25,7 +25,8 @@ const (
 // patterns for an index to help.
 func IndexPaths(routes []*core.Route) *core.PathIndex {
 	byHost := map[string]int{}
-	anyHost, most := 0, 0
+	anyHost := 0
+	most := 0
 	for _, rt := range routes {
 		n := len(rt.Match.Paths)
 		if n == 0 {
@@ -72,7 +73,8 @@ type patternEnd struct {
 }
 
 func (b *trieBuilder) add(p *core.Pattern, ref core.PatternRef) {
-	nodes, isPrefix := []uint32{0}, false
+	nodes := []uint32{0}
+	isPrefix := false
 	stepsLeft := len(p.Text) + extraSteps
 	for _, seg := range p.Segments {
 		literals := []string{seg.Literal}
@@ -169,10 +171,12 @@ func edgeKey(parent, hash uint32) uint64 { return uint64(parent)<<32 | uint64(ha
 func nextHash(s *splitter[string]) (hash uint32, ok bool) {
 	const offset, prime = 2166136261, 16777619 // FNV-1a
 	s.skipSeparators()
-	rest, end := s.rest, 0
+	rest := s.rest
+	end := 0
 	hash = offset
 	for padded := hash; end < len(rest); {
-		c, n := rest[end], 1
+		c := rest[end]
+		n := 1
 		if c > '\\' && c < 0x80 { // most bytes are lower-case letters
 			padded = (padded ^ uint32(c)) * prime
 			hash = padded

@@ -29,9 +29,11 @@ func randomPattern(random *rand.Rand) string {
 
 // randomPath returns a path that is made of the names in random patterns, often in an unusual spelling.
 func randomPath(random *rand.Rand) string {
-	path, unusual := "", random.IntN(2) == 0
+	path := ""
+	unusual := random.IntN(2) == 0
 	for i := range 1 + random.IntN(oneOf(random, 3, 3, 5, 20)) {
-		separator, name := "/", oneOf(random, "a", "a", "b", "b", "c", "x")
+		separator := "/"
+		name := oneOf(random, "a", "a", "b", "b", "c", "x")
 		if unusual && random.IntN(2) == 0 {
 			name = oneOf(random, "A", "", "a.", "a%20", "b%C2", "a%A0", "...", "..", ".", "%252e", "%61", "%2561", "%C3%A9", "é", "a;b", ";", "%")
 		}
@@ -114,7 +116,8 @@ func TestPathIndexAgreesWithLinearSearch(t *testing.T) {
 			r := request("POST", oneOf(random, "a.h", "B.h:80", "other"), randomPath(random), nil)
 			r.Client = netip.MustParseAddr(oneOf(random, "10.0.0.1", "192.0.2.7"))
 			beforeRedirect := random.IntN(5) == 0
-			got, want := searchResults(&indexed, *r, beforeRedirect, &body), searchResults(plain, *r, beforeRedirect, &body)
+			got := searchResults(&indexed, *r, beforeRedirect, &body)
+			want := searchResults(plain, *r, beforeRedirect, &body)
 			if got != want {
 				t.Fatalf("seed %d, %s%s: the index finds\n%s\nwant, as in a linear search:\n%s", seed, r.Host, r.Target, got, want)
 			}

@@ -96,14 +96,17 @@ func parseDelimiter(arg string, off int) (core.KeyOp, error) {
 			continue
 		}
 		escape := strings.TrimPrefix(arg[i:], `\`)
-		n, ok := 1, escape != ""
+		n := 1
+		ok := escape != ""
 		switch {
 		case !ok:
 		case escape[0] == 'x' && len(escape) >= 3:
 			var v uint64
 			var err error
 			v, err = strconv.ParseUint(escape[1:3], 16, 8)
-			c, n, ok = byte(v), 3, err == nil
+			c = byte(v)
+			n = 3
+			ok = err == nil
 		default:
 			at := strings.IndexByte(`rnt0\`, escape[0])
 			if ok = at >= 0; ok {

@@ -92,7 +92,8 @@ func (s *search) run(pc uint32, at, from, to int) bool {
 		case syntax.InstFail:
 			return false
 		case syntax.InstMatch:
-			s.group, s.end = s.text[from:to], at
+			s.group = s.text[from:to]
+			s.end = at
 			return true
 		case syntax.InstNop:
 		case syntax.InstAlt, syntax.InstAltMatch:

@@ -12,7 +12,8 @@ import (
 // MarkRewrites sets ChecksRewrite for those of a listener's routes whose pool may have restricted
 // paths. Other rewrites are not searched again.
 func MarkRewrites(routes []*core.Route) {
-	pools, all := map[core.PoolID]bool{}, false
+	pools := map[core.PoolID]bool{}
+	all := false
 	for _, rt := range routes {
 		if restrictsNodePaths(rt) {
 			pools[rt.PoolID] = true
@@ -107,7 +108,7 @@ func alwaysLeadsTo(t *core.Template, patterns []core.Pattern) bool {
 	var captures [core.MaxCaptures]string
 	for i := range patterns {
 		pattern := patterns[i].Segments
-		if isWhole && resembles(pattern, path, false) || pattern[len(pattern)-1].Rest && matchesPath(pattern, path, &captures) {
+		if (isWhole && resembles(pattern, path, false)) || (pattern[len(pattern)-1].Rest && matchesPath(pattern, path, &captures)) {
 			return true
 		}
 	}

@@ -35,7 +35,9 @@ func TestOptimizedMatchFindsTheSameRestrictions(t *testing.T) {
 			case "rate":
 				r.Rates = []core.Rate{{}}
 			case "respond":
-				r.PoolID, r.Rewrite, r.Reply = "", nil, &core.Reply{Status: 403}
+				r.PoolID = ""
+				r.Rewrite = nil
+				r.Reply = &core.Reply{Status: 403}
 			}
 			routes = append(routes, r)
 		}

@@ -61,7 +61,8 @@ func startsDifferently(pattern []core.Segment, path string) bool {
 	if len(pattern) == 0 || pattern[0].Choice || pattern[0].Literal == "" || len(path) < 2 {
 		return false
 	}
-	want, got := lower(pattern[0].Literal[0]), lower(path[1])
+	want := lower(pattern[0].Literal[0])
+	got := lower(path[1])
 	return want != got && 'a' <= want && want <= 'z' && 'a' <= got && got <= 'z'
 }
 
@@ -110,7 +111,8 @@ func skipChoice(s *splitter[string], list string) (found bool) {
 	start := *s
 	for choice := range strings.SplitSeq(list, "|") {
 		if try := start; skipLiteral(&try, choice) && (!found || len(try.rest) > len(s.rest)) {
-			*s, found = try, true
+			*s = try
+			found = true
 		}
 	}
 	return found
@@ -165,7 +167,8 @@ func isPaddingByte(c byte) bool { return c <= ' ' || c == '.' || c == 0x85 || c 
 func hasDots[T string | []byte](path T) bool {
 	for s := (splitter[T]{rest: path}); len(s.rest) > 0; {
 		before := s.rest
-		name, dots := s.next(), 0
+		name := s.next()
+		dots := 0
 		if followsSuffix(before[:len(before)-len(s.rest)-len(name)]) {
 			continue
 		}
@@ -174,7 +177,8 @@ func hasDots[T string | []byte](path T) bool {
 			if c != '.' {
 				break
 			}
-			name, dots = name[n:], dots+1
+			name = name[n:]
+			dots = dots + 1
 		}
 		if len(name) == 0 && (dots == 1 || dots == 2) {
 			return true
@@ -189,7 +193,8 @@ func followsSuffix[T string | []byte](separators T) bool {
 	last := byte('/')
 	for len(separators) > 0 {
 		c, n := decodeFully(separators)
-		last, separators = c, separators[n:]
+		last = c
+		separators = separators[n:]
 	}
 	return beginsSuffix(last)
 }
@@ -211,7 +216,8 @@ func (s *splitter[T]) next() (name T) {
 		}
 		end += n
 	}
-	name, s.rest = s.rest[:end], s.rest[end:]
+	name = s.rest[:end]
+	s.rest = s.rest[end:]
 	return name
 }
 
@@ -227,7 +233,8 @@ func (s *splitter[T]) skipSeparators() {
 		if c != '/' && c != '\\' && !beginsSuffix(c) {
 			return
 		}
-		s.rest, s.ambiguous = s.rest[n:], s.ambiguous || beginsSuffix(c)
+		s.rest = s.rest[n:]
+		s.ambiguous = s.ambiguous || beginsSuffix(c)
 	}
 }
 

@@ -80,7 +80,8 @@ func parseTarget(text string, off int, ops []core.KeyOp, m *core.Match) (*core.T
 		if err != nil {
 			return nil, err
 		}
-		ops, off = append(ops, parsed...), off+len(part)+1
+		ops = append(ops, parsed...)
+		off = off + len(part) + 1
 		if !more {
 			break
 		}
@@ -190,7 +191,7 @@ func AppendTarget(dst []byte, t *core.Template, m *core.Match, r *core.Request, 
 		path = path[:end]
 	}
 	lacksHost := r.Host == "" && slices.Contains(t.Ops, core.KeyOp{From: core.FromHost})
-	if lacksHost || len(path) > 1 && (path[1] == '/' || path[1] == '\\') || hasDots(path) {
+	if lacksHost || (len(path) > 1 && (path[1] == '/' || path[1] == '\\')) || hasDots(path) {
 		return dst[:start], false
 	}
 	return dst, true
@@ -285,7 +286,7 @@ func RemovesPrefix(t *core.Template) bool {
 // for /code/*. The node would serve its root, whose relative links lead out of the prefix unless the
 // client's URL ends in a slash.
 func NeedsSlash(rt *core.Route, r *core.Request) bool {
-	if len(rt.Match.Paths) == 0 || !RemovesPrefix(rt.Rewrite) || r.Method != "GET" && r.Method != "HEAD" {
+	if len(rt.Match.Paths) == 0 || !RemovesPrefix(rt.Rewrite) || (r.Method != "GET" && r.Method != "HEAD") {
 		return false
 	}
 	return strings.Count(r.Path, "/") < len(rt.Match.Paths[r.Pattern].Segments) &&

@@ -78,7 +78,7 @@ func FuzzTarget(f *testing.F) {
 	f.Fuzz(func(t *testing.T, pattern, text, target string) {
 		rt := &core.Route{}
 		invalid := func(r rune) bool { return r <= ' ' || r >= 0x7f || r == '#' } // the HTTP parsers reject or escape these
-		if pattern != "" && AddPattern(&rt.Match, pattern) != nil || !strings.HasPrefix(target, "/") || strings.ContainsFunc(target, invalid) {
+		if (pattern != "" && AddPattern(&rt.Match, pattern) != nil) || !strings.HasPrefix(target, "/") || strings.ContainsFunc(target, invalid) {
 			return
 		}
 		ParseLocation(text, &rt.Match)

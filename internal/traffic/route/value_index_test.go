@@ -58,7 +58,8 @@ func TestValueIndexAgreesWithLinearSearch(t *testing.T) {
 				r.Present |= 1 << slot
 			}
 			beforeRedirect := random.IntN(5) == 0
-			got, want := searchResults(&indexed, *r, beforeRedirect, &body), searchResults(plain, *r, beforeRedirect, &body)
+			got := searchResults(&indexed, *r, beforeRedirect, &body)
+			want := searchResults(plain, *r, beforeRedirect, &body)
 			if got != want {
 				t.Fatalf("seed %d, %s%s with %q: the index finds\n%s\nwant, as in a linear search:\n%s", seed, r.Host, r.Target, r.Fields, got, want)
 			}

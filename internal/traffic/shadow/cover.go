@@ -16,7 +16,7 @@ func covers(a, b *core.Match) bool {
 		coversMembers(a.JSON, b.JSON) && coversPaths(a, b) && coversClients(a.Clients, b.Clients)
 }
 
-func coversClients(a, b core.Networks) bool { return a == nil || b != nil && a.Covers(b) }
+func coversClients(a, b core.Networks) bool { return a == nil || (b != nil && a.Covers(b)) }
 
 func coversPaths(a, b *core.Match) bool {
 	if len(a.Paths) == 0 || len(b.Paths) == 0 {
@@ -66,7 +66,7 @@ func coversMembers(a, b []core.MemberMatch) bool {
 }
 
 func coversMember(a, b *core.MemberMatch) bool {
-	if a.Path != b.Path || b.Any && !a.Any || b.Absent && !a.Absent {
+	if a.Path != b.Path || (b.Any && !a.Any) || (b.Absent && !a.Absent) {
 		return false
 	}
 	return a.Any || !slices.ContainsFunc(b.Values, func(v string) bool { return !slices.Contains(a.Values, v) })

@@ -55,7 +55,8 @@ func TestShadowedRouteIsNeverReached(t *testing.T) {
 		return m
 	}
 	rapid.Check(t, func(t *rapid.T) {
-		a, b := &core.Route{Match: draw(t, "a")}, &core.Route{Match: draw(t, "b")}
+		a := &core.Route{Match: draw(t, "a")}
+		b := &core.Route{Match: draw(t, "b")}
 		if !shadows(a, a) {
 			t.Fatalf("match %+v does not cover itself", a.Match)
 		}

@@ -31,7 +31,7 @@ func TestOrderAgreesWithComparingAllRoutes(t *testing.T) {
 			m.Query = randomConditions(random)
 			if m.JSON != nil {
 				m.JSON[0] = core.MemberMatch{Path: "m", Values: strings.Fields(oneOf(random, "", "1", "2", "1 2")), Any: random.IntN(4) == 0}
-				m.JSON[0].Absent = random.IntN(3) == 0 || len(m.JSON[0].Values) == 0 && !m.JSON[0].Any
+				m.JSON[0].Absent = random.IntN(3) == 0 || (len(m.JSON[0].Values) == 0 && !m.JSON[0].Any)
 			}
 		}
 		kinds := make([]int, len(routes))
@@ -40,7 +40,8 @@ func TestOrderAgreesWithComparingAllRoutes(t *testing.T) {
 		}
 		order := NewOrder(routes, kinds)
 		for i, rt := range routes {
-			from, host := random.IntN(len(routes)), oneOf(random, "", "a.h", "x.b.h", "*.b.h", "other")
+			from := random.IntN(len(routes))
+			host := oneOf(random, "", "a.h", "x.b.h", "*.b.h", "other")
 			var want []int
 			var first *core.Route
 			for j, other := range routes {
@@ -50,11 +51,12 @@ func TestOrderAgreesWithComparingAllRoutes(t *testing.T) {
 				if j >= from && (host == "") == (len(other.Match.Hosts) == 0) && matchesHosts(other.Match.Hosts, host) {
 					want = append(want, j)
 				}
-				if first == nil && (len(other.Match.Hosts) == 0 || len(rt.Match.Hosts) > 0 && matchesHosts(other.Match.Hosts, rt.Match.Hosts[0])) {
+				if first == nil && (len(other.Match.Hosts) == 0 || (len(rt.Match.Hosts) > 0 && matchesHosts(other.Match.Hosts, rt.Match.Hosts[0]))) {
 					first = other
 				}
 			}
-			got, hasKind := order.From(from, i, host), map[int]bool{}
+			got := order.From(from, i, host)
+			hasKind := map[int]bool{}
 			required := slices.DeleteFunc(slices.Clone(want), func(j int) bool {
 				isOptional := hasKind[kinds[j]] && !slices.Contains(got, j)
 				hasKind[kinds[j]] = true
@@ -116,7 +118,9 @@ func TestOrderComparesARouteWithFewOthers(t *testing.T) {
 		for i := range routes {
 			routes[i] = &core.Route{Match: shape(i)}
 		}
-		order, searches, compared := NewOrder(routes, nil), 0, 0
+		order := NewOrder(routes, nil)
+		searches := 0
+		compared := 0
 		for i, rt := range routes {
 			for _, host := range append([]string{""}, rt.Match.Hosts...) {
 				searches++

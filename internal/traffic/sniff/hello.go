@@ -65,7 +65,7 @@ func handshakeMessage(b string) (message string, v Verdict) {
 	have, need := 0, len(head) // in bytes of the message
 	rest := b
 	for n := 1; ; n++ {
-		if len(rest) > 0 && rest[0] != 22 || len(rest) > 1 && rest[1] != 3 || n > maxRecords {
+		if (len(rest) > 0 && rest[0] != 22) || (len(rest) > 1 && rest[1] != 3) || n > maxRecords {
 			return "", Malformed
 		}
 		if len(rest) < recordHead {
@@ -124,7 +124,8 @@ func (h *Hello) read(body string) bool {
 	const serverName, alpn = 0, 16
 	var named, offered bool
 	for extensions.ok && extensions.b != "" {
-		kind, data := extensions.uint16(), reader{extensions.vector16(), true}
+		kind := extensions.uint16()
+		data := reader{extensions.vector16(), true}
 		switch {
 		case !extensions.ok:
 		case kind == serverName:
@@ -152,14 +153,16 @@ func (h *Hello) readName(t reader) bool {
 	seen := false
 	for list.ok && list.b != "" {
 		const hostName = "\x00"
-		kind, name := list.take(1), list.vector16()
+		kind := list.take(1)
+		name := list.vector16()
 		if kind != hostName {
 			continue
 		}
 		if seen || len(name) > 255 || strings.ContainsFunc(name, func(r rune) bool { return r <= ' ' || r >= 0x7f }) {
 			return false // one name per type, in ASCII (RFC 6066, 3)
 		}
-		h.SNI, seen = name, true
+		h.SNI = name
+		seen = true
 	}
 	return list.ok
 }

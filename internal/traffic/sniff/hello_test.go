@@ -54,12 +54,14 @@ func sni(name string) string {
 
 // split divides a single-record hello into records of the given sizes, and a last one for the rest.
 func split(b string, sizes ...int) string {
-	message, out := b[recordHead:], ""
+	message := b[recordHead:]
+	out := ""
 	for _, n := range sizes {
 		if n = min(n, len(message)-1); n <= 0 {
 			break
 		}
-		out, message = out+record(message[:n]), message[n:]
+		out = out + record(message[:n])
+		message = message[n:]
 	}
 	return out + record(message)
 }

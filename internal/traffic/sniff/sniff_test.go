@@ -52,7 +52,7 @@ func FuzzPreface(f *testing.F) {
 			t.Errorf("Preface(%q) = %v, %v; want match only after the whole preface, and more only for a shorter prefix of it", b, match, more)
 		}
 		early, open := Preface(b[:min(int(cut), len(b))])
-		if !open && (early != match || more) || open && early {
+		if (!open && (early != match || more)) || (open && early) {
 			t.Errorf("Preface of the first %d bytes of %q = %v, %v; want false, true, or %v, %v as for the whole input", cut, b, early, open, match, more)
 		}
 		if len(b) > 0 && cut > 0 && TLSRecord(b) && !TLSRecord(b[:min(int(cut), len(b))]) {

@@ -32,7 +32,8 @@ func newPool(t *testing.T, nodes int) *core.PoolView {
 }
 
 func TestValueNamesItsNodeAndHashesToIt(t *testing.T) {
-	p, rnd := newPool(t, 100), rand.New(rand.NewPCG(1, 1))
+	p := newPool(t, 100)
+	rnd := rand.New(rand.NewPCG(1, 1))
 	for ref := range core.NodeRef(len(p.Nodes)) {
 		value := AppendValue(nil, p, ref, rnd.Uint64(), now)
 		if tag, ok := Node(value); !ok || tag != p.Nodes[ref].Tag {
@@ -64,7 +65,7 @@ func FuzzNode(f *testing.F) {
 		digits := value[min(len(value), dotAt+1):]
 		want, err := strconv.ParseUint(digits, 16, 64)
 		valid := len(value) == Len && value[dotAt] == '.' && err == nil && digits == strings.ToLower(digits)
-		if ok != valid || ok && uint64(tag) != want {
+		if ok != valid || (ok && uint64(tag) != want) {
 			t.Errorf("Node(%q) = %x, %v; want ok = %v and, if valid, the tag %x", value, tag, ok, valid, want)
 		}
 	})

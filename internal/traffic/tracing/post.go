@@ -39,7 +39,7 @@ func (e *statusError) Error() string {
 // retryable reports whether the status is among the "Retryable Response Codes" of the OTLP
 // specification.
 func (e *statusError) retryable() bool {
-	return e.status == http.StatusTooManyRequests || e.status >= http.StatusBadGateway && e.status <= http.StatusGatewayTimeout
+	return e.status == http.StatusTooManyRequests || (e.status >= http.StatusBadGateway && e.status <= http.StatusGatewayTimeout)
 }
 
 // send posts a batch, retrying errors that may be temporary. It returns the number of spans that

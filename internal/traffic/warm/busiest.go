@@ -64,7 +64,8 @@ func (b *busiest) add(m *timing) {
 // requests.
 func (b *busiest) age(seconds float64, keep int) {
 	by := math.Exp(-seconds / fadeSeconds)
-	b.seconds, b.fresh = (b.seconds+seconds)*by, 0
+	b.seconds = (b.seconds + seconds) * by
+	b.fresh = 0
 	type ranked struct {
 		share float64
 		*busyKey
@@ -85,7 +86,8 @@ func (b *busiest) age(seconds float64, keep int) {
 	b.all.fade(by)
 	b.keys = make(map[core.KeyHash]*busyKey, len(keys))
 	for _, k := range keys {
-		if k.fade(by); k.timings > 0.1 { // a single request is kept for 11 s
+		k.fade(by)
+		if k.timings > 0.1 { // a single request is kept for 11 s
 			b.keys[k.hash] = k.busyKey
 		}
 	}

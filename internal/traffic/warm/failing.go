@@ -102,7 +102,7 @@ func (k *failingKey) broken() bool { return k.failed() >= max(minFailures, k.of(
 
 func (f *failures) add(m *timing, now mono.Time) {
 	f.age(now)
-	if m.result == inconclusive || m.result == served && len(f.all.nodes) == 0 {
+	if m.result == inconclusive || (m.result == served && len(f.all.nodes) == 0) {
 		return
 	}
 	f.all.add(m)

@@ -39,19 +39,23 @@ func (p *pool) move(h *history, v *visit, since mono.Time, now second) keyMove {
 	case m.cause != "":
 		set(&p.returns, h.home, 0)
 	case ex != nil && ex.Cause == core.Pin && !(wasOut && h.moved != 0 && h.from == v.node):
-		m.cause, m.node = Pinned, core.NoNode
-	case wasOut && (back == 0 || h.seenHome <= back || h.moved != 0 && h.moved <= back && h.from == v.node):
-		m.cause, m.node = Returned, v.node
+		m.cause = Pinned
+		m.node = core.NoNode
+	case wasOut && (back == 0 || h.seenHome <= back || (h.moved != 0 && h.moved <= back && h.from == v.node)):
+		m.cause = Returned
+		m.node = v.node
 		if back == 0 {
 			p.returns[v.node] = now
 		}
 	default:
-		m.cause, m.node = Placed, core.NoNode
+		m.cause = Placed
+		m.node = core.NoNode
 	}
-	if m.cause == Returned || h.moved.within(time.Hour, now) && h.from == v.node && m.cause == Placed {
+	if m.cause == Returned || (h.moved.within(time.Hour, now) && h.from == v.node && m.cause == Placed) {
 		h.moved = 0 // the key is back at its previous home
 	} else {
-		h.moved, h.from = now, h.home
+		h.moved = now
+		h.from = h.home
 	}
 	h.home = v.node
 	return m
@@ -66,7 +70,9 @@ func (t *Tracker) addMove(p *pool, k keyMove, now mono.Time) {
 		t.moves = append(t.moves, m)
 	}
 	weight := float32(p.sample.Load().keysRepresented(k.key))
-	m.last, m.from, m.to = now, addKeys(m.from, k.from, weight), addKeys(m.to, k.to, weight)
+	m.last = now
+	m.from = addKeys(m.from, k.from, weight)
+	m.to = addKeys(m.to, k.to, weight)
 }
 
 // moveOf returns the move that a key belongs to, or nil. That move is either still in progress or

@@ -78,7 +78,8 @@ func (p *pool) count(v *visit, since mono.Time, now second) (m keyMove, moved bo
 	if weight == 0 {
 		return m, false
 	}
-	h, here := p.keys[v.key], pair{v.key, v.node}
+	h := p.keys[v.key]
+	here := pair{v.key, v.node}
 	known := h.seen.warm(now)
 	if !known {
 		if h = (history{home: v.node}); v.why != core.WhyHome && !v.byMemory() {
@@ -87,7 +88,8 @@ func (p *pool) count(v *visit, since mono.Time, now second) (m keyMove, moved bo
 	}
 	last := h.seenHome
 	if v.node != h.home {
-		last, moved = p.others[here].seen, p.isNewHome(v, h.home, since)
+		last = p.others[here].seen
+		moved = p.isNewHome(v, h.home, since)
 	}
 	switch {
 	case v.why == core.WhyNone:
@@ -145,7 +147,8 @@ func (p *pool) preferredNode(v *visit, since mono.Time) core.NodeRef {
 
 // unavailableCause returns the reason why a node takes no requests, or "" if it does take them.
 func (p *pool) unavailableCause(ref core.NodeRef, since mono.Time) Cause {
-	n, listed := &p.view.Nodes[ref], &p.view.Table.Roster[ref]
+	n := &p.view.Nodes[ref]
+	listed := &p.view.Table.Roster[ref]
 	switch {
 	case listed.Weight == 0:
 		return Removed
@@ -168,7 +171,8 @@ func (p *pool) expire(now second) {
 // whether it did. This happens when the busiest keys, which are always tracked, overflow to very
 // many nodes.
 func (p *pool) dropOthersOfBusiest() bool {
-	s, n := newSample(1, p.busiest.frequent()), 0
+	s := newSample(1, p.busiest.frequent())
+	n := 0
 	for at := range p.others {
 		if s.weightOf(at.key) != 0 {
 			n++
@@ -191,8 +195,10 @@ func set[K comparable, V any](m *map[K]V, key K, value V) {
 // drop deletes matching entries from a map and then rebuilds it, because a map never releases
 // memory.
 func drop[K comparable, V any](m *map[K]V, gone func(K, V) bool) {
-	old, before := *m, len(*m)
-	if maps.DeleteFunc(old, gone); len(old) < before {
+	old := *m
+	before := len(*m)
+	maps.DeleteFunc(old, gone)
+	if len(old) < before {
 		*m = make(map[K]V, len(old))
 		maps.Copy(*m, old)
 	}

@@ -23,13 +23,15 @@ func (r *recent) find(pool core.PoolRef, key core.KeyHash, node core.NodeRef, no
 	h := uint64(key) ^ (uint64(pool)<<16|uint64(node))*0x9e3779b97f4a7c15
 	h = (h ^ h>>32) * 0xbf58476d1ce4e5b9
 	period := uint32((uint64(now) + h&(1<<periodShift-1)) >> periodShift) // periods are staggered by pair
-	set, word := &r[h>>50], uint32(h>>18)&^periodMask|period&periodMask
+	set := &r[h>>50]
+	word := uint32(h>>18)&^periodMask | period&periodMask
 	for i := range set {
 		if set[i].Load() == word {
 			return nil, 0
 		}
 	}
-	oldest, oldestAge := 0, uint32(0)
+	oldest := 0
+	oldestAge := uint32(0)
 	for i := range set {
 		have := set[i].Load()
 		if have == 0 || have^word <= periodMask {

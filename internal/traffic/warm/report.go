@@ -112,16 +112,20 @@ func (t *Tracker) Busiest(id core.PoolID) []BusyKey {
 
 // Report builds a pool's report by scanning all of its tracked keys.
 func (t *Tracker) Report(view *core.PoolView, now mono.Time) Report {
-	r, p := Report{Nodes: make([]NodeKeys, len(view.Nodes))}, t.byID[view.ID]
+	r := Report{Nodes: make([]NodeKeys, len(view.Nodes))}
+	p := t.byID[view.ID]
 	if p == nil || !continues(p.view.Table, view.Table) {
 		return r
 	}
-	s, at := p.sample.Load(), secondOf(now)
+	s := p.sample.Load()
+	at := secondOf(now)
 	unhealthy := func(ref core.NodeRef) bool {
 		return view.Nodes[ref].Health == core.Unhealthy || view.Liveness.IsDead(ref)
 	}
 	for key, h := range p.keys {
-		weight, home, moved := s.keysRepresented(key), &r.Nodes[h.home], h.moved.within(time.Hour, at)
+		weight := s.keysRepresented(key)
+		home := &r.Nodes[h.home]
+		moved := h.moved.within(time.Hour, at)
 		r.Keys += weight
 		if moved {
 			r.Nodes[h.from].Left += weight

@@ -61,7 +61,8 @@ func (t *Tracker) Collect(s *core.Snapshot, now mono.Time) (wait time.Duration) 
 	}
 	if t.collectedAt == 0 || now < t.collectedAt { // first call, or the clock was set back
 		t.collectedAt = now.Add(-CollectEvery)
-		t.rankedAt, t.expiredAt = t.collectedAt, t.collectedAt
+		t.rankedAt = t.collectedAt
+		t.expiredAt = t.collectedAt
 	}
 	if s != t.snapshot {
 		t.follow(s)
@@ -100,19 +101,26 @@ func (t *Tracker) Collect(s *core.Snapshot, now mono.Time) (wait time.Duration) 
 func (t *Tracker) follow(s *core.Snapshot) {
 	byRef := make([]*pool, len(s.Pools))
 	clear(t.byID)
-	t.snapshot, t.keys, t.others = s, 0, 0
+	t.snapshot = s
+	t.keys = 0
+	t.others = 0
 	for i := range s.Pools {
 		view := &s.Pools[i]
 		if p := t.byLive[view.Live]; p != nil {
 			if !continues(p.view.Table, view.Table) {
-				p.keys, p.others, p.returns = nil, nil, nil
+				p.keys = nil
+				p.others = nil
+				p.returns = nil
 				p.failures = failures{}
 				t.dropMoves(p)
 			} else if p.view.Table != view.Table {
 				t.forgetReplaced(p, view.Table)
 			}
-			p.view, byRef[i], t.byID[view.ID] = view, p, p
-			t.keys, t.others = t.keys+len(p.keys), t.others+len(p.others)
+			p.view = view
+			byRef[i] = p
+			t.byID[view.ID] = p
+			t.keys = t.keys + len(p.keys)
+			t.others = t.others + len(p.others)
 		}
 	}
 	for live, p := range t.byLive {
@@ -127,8 +135,8 @@ func (t *Tracker) follow(s *core.Snapshot) {
 // continues reports whether key hashes, and the NodeRefs of nodes that were not removed, have the same
 // meaning in both tables. They do not after this balancer joins another cluster and adopts its table.
 func continues(was, is *core.Table) bool {
-	return was == is || was.Hash == is.Hash && len(was.Roster) <= len(is.Roster) &&
-		slices.EqualFunc(was.Roster, is.Roster[:len(was.Roster)], func(a, b core.RosterNode) bool { return a.ID == b.ID || a.Weight == 0 })
+	return was == is || (was.Hash == is.Hash && len(was.Roster) <= len(is.Roster) &&
+		slices.EqualFunc(was.Roster, is.Roster[:len(was.Roster)], func(a, b core.RosterNode) bool { return a.ID == b.ID || a.Weight == 0 }))
 }
 
 // forgetReplaced drops the data of removed nodes whose NodeRefs belong to other nodes in next.
@@ -167,7 +175,8 @@ func (t *Tracker) poolOf(live *core.PoolLive) *pool {
 	for i := range t.snapshot.Pools {
 		if view := &t.snapshot.Pools[i]; view.Live == live {
 			p := newPool(view)
-			t.byLive[live], t.byID[view.ID] = p, p
+			t.byLive[live] = p
+			t.byID[view.ID] = p
 			return p
 		}
 	}
@@ -194,9 +203,11 @@ func (t *Tracker) count(v *visit, now mono.Time) {
 
 // change runs a function that modifies a pool's maps, and updates the totals.
 func (t *Tracker) change(p *pool, change func()) {
-	keys, others := len(p.keys), len(p.others)
+	keys := len(p.keys)
+	others := len(p.others)
 	change()
-	t.keys, t.others = t.keys+len(p.keys)-keys, t.others+len(p.others)-others
+	t.keys = t.keys + len(p.keys) - keys
+	t.others = t.others + len(p.others) - others
 }
 
 // narrow shrinks the sample of the largest pool by an eighth, so that small pools stay exact even
@@ -237,7 +248,8 @@ func (t *Tracker) expire(now mono.Time) {
 
 // rank updates each pool's busiest keys and adjusts the fraction of its requests that are timed.
 func (t *Tracker) rank(now mono.Time) {
-	seconds, active := max(now.Sub(t.rankedAt), collectSoon).Seconds(), 0
+	seconds := max(now.Sub(t.rankedAt), collectSoon).Seconds()
+	active := 0
 	t.rankedAt = now
 	for _, p := range t.byID {
 		active += min(len(p.busiest.keys), 1)

@@ -133,7 +133,8 @@ func TestKeyMovesRecordOldAndNewNode(t *testing.T) {
 			}
 			w.counts()
 			c.do(w)
-			want, moved := make([]warm.NodeKeys, len(w.pool().Nodes)), 0.0
+			want := make([]warm.NodeKeys, len(w.pool().Nodes))
+			moved := 0.0
 			w.gap = time.Second // keys that arrive later still belong to the same move
 			for key := range was {
 				is := w.request(key)
@@ -216,7 +217,10 @@ func TestTableOfAnotherClusterResetsTracking(t *testing.T) {
 	w.kill(4)
 	w.round(100)
 	other := newWorld(t, 2, 0).pool()
-	w.change(func(p *core.PoolView) { p.Table, p.Nodes = other.Table, other.Nodes })
+	w.change(func(p *core.PoolView) {
+		p.Table = other.Table
+		p.Nodes = other.Nodes
+	})
 	w.input.Hash = place.HashFor("other")
 	w.round(30)
 	if r := w.report(); r.Keys != 30 || len(r.Moves) > 0 {
@@ -253,7 +257,8 @@ func TestBusiestKeysAreRankedByTime(t *testing.T) {
 		if i%4 == 0 {
 			key = 1
 		} else if i%50 == 1 {
-			key, w.takes = 2, 50*time.Millisecond
+			key = 2
+			w.takes = 50 * time.Millisecond
 		}
 		w.request(key)
 	}
@@ -275,7 +280,8 @@ func TestKeysThatMayBeSecretsAreMarked(t *testing.T) {
 		{From: core.FromQuery, Name: "PHPSESSID"}:      true,
 	} {
 		w := newWorld(t, 1, 0)
-		w.route.Keys, w.name = []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromHost}, op}}}, make([]byte, 200)
+		w.route.Keys = []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromHost}, op}}}
+		w.name = make([]byte, 200)
 		w.request(1)
 		if k := w.report().Busiest[0]; k.Secret != secret || !k.Cut || k.Sampled {
 			t.Errorf("key from %+v is reported as %+v, want Secret = %t, Cut, and not Sampled", op, k, secret)
@@ -348,7 +354,8 @@ func TestTrackerMemoryIsBounded(t *testing.T) {
 			w.route.Pool = core.PoolRef(i % c.pools)
 			a, r := w.attempt(w.rnd.IntN(c.keys))
 			if i%4 == 0 {
-				a.Node, a.Why = core.NodeRef(w.rnd.IntN(c.nodes)), core.WhySpill
+				a.Node = core.NodeRef(w.rnd.IntN(c.nodes))
+				a.Why = core.WhySpill
 			}
 			w.tracker.Observe(&a, &r, w.rnd.Uint64(), w.now)
 			w.pass(w.gap)
@@ -370,17 +377,21 @@ func BenchmarkObserve(b *testing.B) {
 		b.Run(fmt.Sprint(keys, " keys"), func(b *testing.B) {
 			w := newWorld(b, 10, 0)
 			w.round(keys)
-			hashes, nodes := make([]core.KeyHash, keys), make([]core.NodeRef, keys)
+			hashes := make([]core.KeyHash, keys)
+			nodes := make([]core.NodeRef, keys)
 			for key := range keys {
 				a, _ := w.attempt(key)
-				hashes[key], nodes[key] = a.Key, a.Node
+				hashes[key] = a.Key
+				nodes[key] = a.Node
 			}
 			a, r := w.attempt(0)
 			for i, rnd := 0, uint64(1); b.Loop(); i++ {
 				if i == keys {
 					i = 0
 				}
-				a.Key, a.Node, rnd = hashes[i], nodes[i], rnd*6364136223846793005+1
+				a.Key = hashes[i]
+				a.Node = nodes[i]
+				rnd = rnd*6364136223846793005 + 1
 				w.tracker.Observe(&a, &r, rnd>>32, w.now)
 				w.pass(20 * time.Microsecond)
 			}

@@ -67,7 +67,8 @@ func (w *world) build() {
 		if err != nil {
 			w.t.Fatal(err)
 		}
-		p.Table, p.Nodes = table, nil
+		p.Table = table
+		p.Nodes = nil
 		for _, n := range table.Roster {
 			if n.Closed {
 				n.Weight = 0
@@ -78,14 +79,18 @@ func (w *world) build() {
 }
 
 func (w *world) kill(node int) {
-	w.change(func(p *core.PoolView) { p.Nodes[node].EffectiveWeight, p.Nodes[node].Health = 0, core.Unhealthy })
+	w.change(func(p *core.PoolView) {
+		p.Nodes[node].EffectiveWeight = 0
+		p.Nodes[node].Health = core.Unhealthy
+	})
 }
 
 func (w *world) addPools(n int) {
 	w.change(func(p *core.PoolView) {
 		for i := range n {
 			other := *p
-			other.ID, other.Live = core.PoolID("pool-"+strconv.Itoa(i)), new(core.PoolLive)
+			other.ID = core.PoolID("pool-" + strconv.Itoa(i))
+			other.Live = new(core.PoolLive)
 			w.snapshot.Pools = append(w.snapshot.Pools, other)
 		}
 	})
@@ -140,8 +145,11 @@ func (w *world) round(keys int) []float64 {
 // counts returns the tracker's counts since the previous call.
 func (w *world) counts() warm.Counts {
 	w.collect()
-	c, b := w.tracker.Counts(w.pool().ID), w.before
-	w.before, w.home, w.cold = c, 0, 0
+	c := w.tracker.Counts(w.pool().ID)
+	b := w.before
+	w.before = c
+	w.home = 0
+	w.cold = 0
 	return warm.Counts{Home: c.Home - b.Home, Busy: c.Busy - b.Busy, Gone: c.Gone - b.Gone, Moved: c.Moved - b.Moved, First: c.First - b.First, Sampled: c.Sampled}
 }
 

@@ -15,7 +15,7 @@ type timer struct {
 	run   func()
 }
 
-func (t *timer) before(u *timer) bool { return t.at < u.at || t.at == u.at && t.order < u.order }
+func (t *timer) before(u *timer) bool { return t.at < u.at || (t.at == u.at && t.order < u.order) }
 
 // nanos returns the time as Unix nanoseconds.
 func (c *clock) nanos() int64 { return 1e18 + int64(math.Round(c.now*1e9)) }

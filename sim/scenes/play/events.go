@@ -198,7 +198,8 @@ func (w *world) rollDeployment(startTime float64, old []*node) {
 	for _, n := range old {
 		n.leaving = true
 	}
-	started, stopped := 0, 0
+	started := 0
+	stopped := 0
 	stop := func() {
 		if stopped == len(old) {
 			return
@@ -220,7 +221,8 @@ func (w *world) rollDeployment(startTime float64, old []*node) {
 			start()
 		})
 	}
-	unavailable, surge := len(old)/4, (len(old)+3)/4
+	unavailable := len(old) / 4
+	surge := (len(old) + 3) / 4
 	for range unavailable {
 		stop()
 	}

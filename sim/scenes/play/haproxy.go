@@ -384,7 +384,8 @@ func (a *attempt) end(then func()) {
 
 func (a *attempt) connectFailed() {
 	a.end(func() {
-		h, st := a.proxy, a.stream
+		h := a.proxy
+		st := a.stream
 		if !st.inOutage {
 			h.markDown(a.target) // the passive check
 		}
@@ -419,7 +420,8 @@ func (a *attempt) fail(status int) {
 
 func (a *attempt) responded(status int) {
 	a.end(func() {
-		h, cookie := a.proxy, ""
+		h := a.proxy
+		cookie := ""
 		switch {
 		case status != statusOK && a.stream.mayResend():
 			h.dispatch(a.stream)

@@ -261,7 +261,7 @@ func (p *process) enqueue(j *job, at int) {
 func (p *process) coldStart(j *job) (wait float64) {
 	seen := p.seen[j.key]
 	p.seen[j.key] = true
-	if p.now < scene.CountsFrom/2 || !seen && !j.fresh && p.began == 0 {
+	if p.now < scene.CountsFrom/2 || (!seen && !j.fresh && p.began == 0) {
 		return 0
 	}
 	if j.counts() {

@@ -133,7 +133,7 @@ func (w *world) perform(wait func(until float64)) {
 		}
 	}
 	for i := range w.calls {
-		for c := &w.calls[i]; !c.ended || !c.succeeded && w.now < c.began+w.longestCall(); {
+		for c := &w.calls[i]; !c.ended || (!c.succeeded && w.now < c.began+w.longestCall()); {
 			wait(w.now + 1)
 		}
 	}

@@ -180,7 +180,8 @@ func (n *network) Accept(int32) (int32, netip.AddrPort, syscall.Errno) {
 }
 
 func (n *network) Dial(to *kernel.Target) (int32, syscall.Errno) {
-	s, node := n.open(), n.nodeAt(to.Addr)
+	s := n.open()
+	node := n.nodeAt(to.Addr)
 	n.noteDecision("dial", uint64(node.number))
 	s.connecting = true
 	var syn func()
@@ -287,7 +288,8 @@ func parseResponse(head []byte) (status int, cookie string) {
 }
 
 func (s *socket) sendToClient(b []byte) {
-	n, t := s.net, s.try
+	n := s.net
+	t := s.try
 	s.try = nil
 	status, cookie := parseResponse(b)
 	switch {

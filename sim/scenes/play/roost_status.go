@@ -25,7 +25,8 @@ func (r *roost) watchStatus() {
 func (c *roostCluster) alarms() (codes []string) {
 	for _, r := range c.members {
 		readings := r.status.readings
-		from, to := readings[max(len(readings)-1-statusWindow, 0)], readings[len(readings)-1]
+		from := readings[max(len(readings)-1-statusWindow, 0)]
+		to := readings[len(readings)-1]
 		recent := problems.Pool{Requests: float64(to.Served + to.Refused - from.Served - from.Refused), Failed: float64(to.Failed - from.Failed)}
 		found := problems.Find(new(r.control.Status()), &problems.Traffic{Pools: map[core.PoolID]problems.Pool{"app": recent}}, c.time())
 		alarms, _ := problems.Split(found)

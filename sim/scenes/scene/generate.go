@@ -67,7 +67,7 @@ func (d dice) drawNodes(s *Scene) {
 	d.drawWorkers(s)
 	s.Cancels = d.oneIn(2)
 	s.HTTPCheck = d.oneIn(2)
-	if d.oneIn(3) || (s.Kind == Conversations || s.Busy > 0.6) && d.oneIn(2) { // operators limit busy nodes
+	if d.oneIn(3) || ((s.Kind == Conversations || s.Busy > 0.6) && d.oneIn(2)) { // operators limit busy nodes
 		s.InFlight = int(math.Ceil(float64(s.Workers) * d.spread(1, 4) / float64(s.Balancers)))
 	}
 	if d.oneIn(4) {
@@ -78,9 +78,13 @@ func (d dice) drawNodes(s *Scene) {
 
 func (d dice) drawWorkers(s *Scene) {
 	// Fewer calls would show little, and more would cost too much time.
-	leastRate, mostRate, leastService := 8.0, 50.0, 0.01
+	leastRate := 8.0
+	mostRate := 50.0
+	leastService := 0.01
 	if s.Kind == Conversations {
-		leastRate, mostRate, leastService = 3, 15, 0.3
+		leastRate = 3
+		mostRate = 15
+		leastService = 0.3
 	}
 	for s.Workers == 0 || s.Rate() < leastRate || s.Rate() > mostRate {
 		s.Workers = int(d.spread(1, 33))

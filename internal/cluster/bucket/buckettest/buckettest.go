@@ -116,7 +116,8 @@ func (s *Server) check(err error) {
 }
 
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
-	f, write := s.faults.Load(), r.Method == http.MethodPut
+	f := s.faults.Load()
+	write := r.Method == http.MethodPut
 	if write {
 		s.Writes.Add(1)
 	} else {

@@ -66,7 +66,8 @@ func Start(t testing.TB, o Options) *Authority {
 	os.Setenv("PEBBLE_VA_NOSLEEP", "1")
 	os.Setenv("PEBBLE_WFE_NONCEREJECT", "0")
 	os.Setenv("PEBBLE_AUTHZREUSE", "0")
-	a, quiet := &Authority{store: db.NewMemoryStore(), Roots: x509.NewCertPool()}, log.New(io.Discard, "", 0)
+	a := &Authority{store: db.NewMemoryStore(), Roots: x509.NewCertPool()}
+	quiet := log.New(io.Discard, "", 0)
 	issuer := ca.New(quiet, a.store, "", "ecdsa", 0, 1, map[string]ca.Profile{"default": {ValidityPeriod: uint64(o.Lifetime.Seconds())}})
 	a.Roots.AddCert(issuer.GetRootCert(0).Cert)
 	if o.AccountID != "" {
@@ -169,7 +170,8 @@ func forward(t testing.TB, to *atomic.Pointer[string]) (port int) {
 }
 
 func resolveToLoopback(t testing.TB) (address string) {
-	ln, started := listen(t), make(chan struct{})
+	ln := listen(t)
+	started := make(chan struct{})
 	server := &dns.Server{Listener: ln, NotifyStartedFunc: func() { close(started) }, Handler: dns.HandlerFunc(func(w dns.ResponseWriter, q *dns.Msg) {
 		reply := new(dns.Msg).SetReply(q)
 		if question := q.Question[0]; question.Qtype == dns.TypeA {

@@ -55,7 +55,8 @@ func Choose(due []Candidate, recent []Order, limit int) int {
 	if len(recent) >= limit {
 		return -1
 	}
-	byService, announced := map[core.ServiceID]int{}, 0
+	byService := map[core.ServiceID]int{}
+	announced := 0
 	for _, o := range recent {
 		if o.Service != "" {
 			byService[o.Service]++

@@ -34,7 +34,7 @@ type Account struct {
 // Replaces reports whether a is preferred to b, which may be nil. If a partition has produced two
 // accounts, all balancers settle on the same one.
 func (a *Account) Replaces(b *Account) bool {
-	return b == nil || a.Generation > b.Generation || a.Generation == b.Generation && a.URL < b.URL
+	return b == nil || a.Generation > b.Generation || (a.Generation == b.Generation && a.URL < b.URL)
 }
 
 // Challenge is a pending validation of a name.

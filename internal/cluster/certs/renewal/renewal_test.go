@@ -26,7 +26,9 @@ func issued(name string, at time.Time) *Record {
 
 func TestRetriesBackOffEvenIfEveryAttemptCrashes(t *testing.T) {
 	for _, crashes := range []bool{false, true} {
-		r, inHour, inDay := &Record{Name: "a"}, 0, 0
+		r := &Record{Name: "a"}
+		inHour := 0
+		inDay := 0
 		for now := noon(); now.Before(noon().Add(day)); now = r.Due(ca()) {
 			r, _ = Decode(r.Begin(now, ca()).Encode())
 			if !crashes {
@@ -46,7 +48,8 @@ func TestRetriesBackOffEvenIfEveryAttemptCrashes(t *testing.T) {
 }
 
 func TestOutageDoesNotLengthenTheBackoffBeyondFiveMinutes(t *testing.T) {
-	r, now := &Record{Name: "a"}, noon()
+	r := &Record{Name: "a"}
+	now := noon()
 	for range 20 {
 		r = r.Begin(now, ca()).Fail(now, Failure{Reason: "connection refused", Outage: true})
 		if wait := r.Due(ca()).Sub(now); wait < 10*time.Second || wait > 5*time.Minute {
@@ -60,7 +63,8 @@ func TestOutageDoesNotLengthenTheBackoffBeyondFiveMinutes(t *testing.T) {
 }
 
 func TestPauseAppliesOnlyToItsAuthority(t *testing.T) {
-	other, end := Target{Directory: "other"}, noon().Add(34*time.Hour)
+	other := Target{Directory: "other"}
+	end := noon().Add(34 * time.Hour)
 	paused := (&Record{Name: "a"}).Begin(noon(), ca()).Fail(noon(), Failure{Reason: "too many", Pause: 34 * time.Hour})
 	tried := paused.Begin(noon(), other)
 	if !paused.Due(other).IsZero() || tried.Attempts != 1 || tried.Error != "" {
@@ -96,7 +100,8 @@ func TestRenewalFollowsTheAuthorityWithinBounds(t *testing.T) {
 }
 
 func TestLaterRecordsWinDespiteASlowClock(t *testing.T) {
-	old, behind := issued("a", noon()), noon().Add(-day)
+	old := issued("a", noon())
+	behind := noon().Add(-day)
 	failed := old.Begin(behind, ca()).Fail(behind, Failure{Reason: "no"})
 	renewed := old.Succeed(behind, "ca", "", &x509.Certificate{NotAfter: noon().Add(99 * day)}, []byte("pem"))
 	newsOfOld := failed.Fail(noon().Add(day), Failure{Reason: "no"})
@@ -141,7 +146,8 @@ func TestMessagesNeedTheSecretAndTheirRequest(t *testing.T) {
 	s, _ := NewSealer(core.Secret("balancers"), "c")
 	other, _ := NewSealer(core.Secret("gossip"), "c")
 	m := &Message{Account: &Account{Key: []byte("private")}, Challenge: &Challenge{Name: "private"}}
-	request, later := s.Seal(&Message{}, Nonce{1}, nil), s.Seal(&Message{}, Nonce{2}, nil)
+	request := s.Seal(&Message{}, Nonce{1}, nil)
+	later := s.Seal(&Message{}, Nonce{2}, nil)
 	response := s.Seal(m, Nonce{3}, request)
 	if got, err := s.Open(response, request); err != nil || !reflect.DeepEqual(got, m) || bytes.Contains(response, []byte("private")) {
 		t.Errorf("Open = %+v, %v; want %+v, and no plaintext in the sealed message", got, err, m)

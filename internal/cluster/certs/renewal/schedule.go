@@ -123,7 +123,8 @@ func (r *Record) Suggest(now, start, end, at time.Time) *Record {
 	}
 	// A faulty authority must neither let the certificate expire nor cause a loop of orders.
 	life := r.NotAfter.Sub(r.Obtained)
-	earliest, latest := r.Obtained.Add(min(life/10, time.Hour)), r.NotAfter.Add(-life/10)
+	earliest := r.Obtained.Add(min(life/10, time.Hour))
+	latest := r.NotAfter.Add(-life / 10)
 	switch {
 	case at.Before(earliest):
 		at = earliest

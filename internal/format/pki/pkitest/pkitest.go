@@ -39,7 +39,9 @@ func New(t testing.TB, name string) *Authority {
 	t.Helper()
 	key := newKey(t)
 	tmpl := template(t, name)
-	tmpl.IsCA, tmpl.BasicConstraintsValid, tmpl.KeyUsage = true, true, x509.KeyUsageCertSign|x509.KeyUsageCRLSign
+	tmpl.IsCA = true
+	tmpl.BasicConstraintsValid = true
+	tmpl.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
 	cert := sign(t, tmpl, tmpl, key, key)
 	return &Authority{cert, encode("CERTIFICATE", cert.Raw), key}
 }
@@ -103,7 +105,8 @@ const (
 // is Good, Revoked or Unknown.
 func (l Leaf) Staple(t testing.TB, certStatus int, from, until time.Time) []byte {
 	t.Helper()
-	from, until = from.UTC().Truncate(time.Second), until.UTC().Truncate(time.Second)
+	from = from.UTC().Truncate(time.Second)
+	until = until.UTC().Truncate(time.Second)
 	issuer := sha1.Sum(l.Cert.RawIssuer)
 	status := asn1.RawValue{Class: asn1.ClassContextSpecific, Tag: certStatus}
 	if certStatus == Revoked {

@@ -140,7 +140,8 @@ func (c *Collector) add(text []byte) {
 	if c.size >= RotateSize {
 		c.file.Close()
 		os.Rename(c.path, c.path+".1")
-		c.file, c.size = nil, 0
+		c.file = nil
+		c.size = 0
 	}
 	if c.file == nil {
 		c.open()
@@ -168,9 +169,11 @@ func (c *Collector) Pipe() *os.File { return c.write }
 // Begin prepares for the start of a program. It gives the pipe to the program's user, who must be
 // able to open /dev/stdout.
 func (c *Collector) Begin(credential *syscall.Credential) {
-	uid, gid := os.Geteuid(), os.Getegid()
+	uid := os.Geteuid()
+	gid := os.Getegid()
 	if credential != nil {
-		uid, gid = int(credential.Uid), int(credential.Gid)
+		uid = int(credential.Uid)
+		gid = int(credential.Gid)
 	}
 	c.write.Chown(uid, gid)
 	c.mu.Lock()

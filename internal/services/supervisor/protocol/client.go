@@ -38,7 +38,9 @@ func Dial(path string) (*Client, error) {
 	} else if err != nil {
 		return nil, err
 	}
-	c.Version, c.Build, c.WithBalancer = answer.Version, answer.Build, answer.WithBalancer
+	c.Version = answer.Version
+	c.Build = answer.Build
+	c.WithBalancer = answer.WithBalancer
 	return c, nil
 }
 

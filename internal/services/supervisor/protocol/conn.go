@@ -101,7 +101,8 @@ func (c *Conn) Receive(message any) error {
 }
 
 func (c *Conn) fill() error {
-	text, rights := make([]byte, 64<<10), make([]byte, syscall.CmsgSpace(perWrite*4))
+	text := make([]byte, 64<<10)
+	rights := make([]byte, syscall.CmsgSpace(perWrite*4))
 	n, nr, _, _, err := c.ReadMsgUnix(text, rights)
 	if nr > 0 {
 		messages, err := syscall.ParseSocketControlMessage(rights[:nr])
