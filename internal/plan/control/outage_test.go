@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"regexp"
+	"strings"
 	"testing"
 	"time"
 
@@ -52,34 +53,63 @@ func withDefaultTimes(p *core.Pool) {
 	p.Settings.Moves.Grace = 30 * time.Second
 }
 
-func TestFailingNodeKeepsWhatTheGuidePromises(t *testing.T) {
+// guideRow is a row of a table in the guide.
+type guideRow struct {
+	text    string
+	fault   core.ProbeResult
+	nodes   string
+	lasts   time.Duration
+	results []string
+}
+
+// guideRows returns the rows of the table that has this many results for each fault.
+func guideRows(t *testing.T, results, least int) (rows []guideRow) {
 	guide, err := os.ReadFile("../../../docs/guide/health.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	faults := map[string]core.ProbeResult{"refuses connections": checkIsRefused, "is silent": checkTimesOut,
+	faults := map[string]core.ProbeResult{"refuses connections": {Refused: true, NotListening: true, Reason: "refused"}, "is silent": checkTimesOut,
 		"hangs": {Connected: true, Reason: "timeout"}, "fails its check": checkGets404}
 	failing := map[string]string{"work": "a", "do the same": "abc"}
-	rows := regexp.MustCompile(`\| ([a-z ]+) \| ([a-z ]+) \| (\d+) s \| (stay|move) \| (stay|close|time out) \| (stay|move) \|`).FindAllStringSubmatch(string(guide), -1)
-	if len(rows) < 11 {
-		t.Fatalf("the guide's table has %d rows, want at least 11", len(rows))
-	}
-	for _, row := range rows {
-		fault := faults[row[1]]
-		nodes := failing[row[2]]
-		lasts, err := time.ParseDuration(row[3] + "s")
-		if err != nil || fault.Reason == "" || nodes == "" {
-			t.Fatalf("cannot play the row %s", row[0])
+	pattern := `(?m)^\| ([a-z ]+) \| ([a-z ]+) \| (\d+) s \|` + strings.Repeat(` (stay|move|close|time out) \|`, results) + "$"
+	for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(string(guide), -1) {
+		lasts, err := time.ParseDuration(match[3] + "s")
+		row := guideRow{text: match[0], fault: faults[match[1]], nodes: failing[match[2]], lasts: lasts, results: match[4:]}
+		if err != nil || row.fault.Reason == "" || row.nodes == "" {
+			t.Fatalf("cannot play the row %s", row.text)
 		}
-		s := standalone(t, cacheConfig("abc", withSessions, withDefaultTimes))
-		moved, closed := playOutage(s, nodes, fault, lasts)
-		s.want(row[0]+": sessions moved", moved, row[4] == "move")
-		s.want(row[0]+": connections closed", closed, row[5] == "close")
+		rows = append(rows, row)
+	}
+	if len(rows) < least {
+		t.Fatalf("the guide's table has %d rows, want at least %d", len(rows), least)
+	}
+	return rows
+}
 
-		s = standalone(t, roomsConfig("abc", withGrace, withDefaultTimes))
-		s.openRooms()
-		moved, _ = playOutage(s, nodes, fault, lasts)
-		s.want(row[0]+": rooms moved", moved, row[6] == "move")
+func TestFailingNodeKeepsTheSessionsThatTheGuidePromises(t *testing.T) {
+	for _, row := range guideRows(t, 2, 9) {
+		s := standalone(t, cacheConfig("abc", withSessions, withDefaultTimes))
+		moved, closed := playOutage(s, row.nodes, row.fault, row.lasts)
+		s.want(row.text+": sessions moved", moved, row.results[0] == "move")
+		s.want(row.text+": connections closed", closed, row.results[1] == "close")
+	}
+}
+
+func TestFailingNodeKeepsTheRoomsThatTheGuidePromises(t *testing.T) {
+	for _, row := range guideRows(t, 3, 12) {
+		for column, kind := range []string{"plain requests", "connections that have ended", "open connections"} {
+			s := standalone(t, roomsConfig("abc", withGrace, withDefaultTimes))
+			if kind != "plain requests" {
+				s.openRooms()
+			}
+			if kind == "open connections" {
+				s.node("a").Live.Conns.Store(1)
+			}
+			moved, _ := playOutage(s, row.nodes, row.fault, row.lasts)
+			if want := row.results[column] == "move"; moved != want {
+				t.Errorf("%s: rooms with %s have moved: %v, want %v", row.text, kind, moved, want)
+			}
+		}
 	}
 }
 
