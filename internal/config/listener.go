@@ -139,7 +139,7 @@ func orWords(s setting, take func(word string), words ...string) setting {
 	read := s.reader()
 	s.kind = s.kind + ", or " + strings.Join(words, " or ")
 	s.words = words
-	s.read = func(v value) {
+	readWord := func(v value) {
 		word, ok := findWord(words, trimBlank(v.n.Value))
 		if !ok || v.n.Kind != yaml.ScalarNode {
 			read(v)
@@ -149,6 +149,11 @@ func orWords(s setting, take func(word string), words ...string) setting {
 		if take != nil {
 			take(word)
 		}
+	}
+	if take == nil && s.read == nil {
+		s.readPlain = readWord
+	} else {
+		s.read = readWord
 	}
 	return s
 }

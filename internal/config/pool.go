@@ -248,7 +248,7 @@ func (p *poolReader) limitSettings(d *decoder, idleTimeout string) []setting {
 	const day = 24 * time.Hour
 	s := &p.conf.Settings
 	return []setting{
-		setting{name: "in_flight", kind: "whole number, 1 to 1000000, or " + unlimited, words: []string{unlimited}, def: unlimited, read: func(v value) {
+		setting{name: "in_flight", kind: "whole number, 1 to 1000000, or " + unlimited, words: []string{unlimited}, def: unlimited, readPlain: func(v value) {
 			switch text, ok := d.text(v); {
 			case !ok || text == unlimited:
 			case text == "0":

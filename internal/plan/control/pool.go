@@ -17,7 +17,7 @@ import (
 // pool holds the control state of one pool.
 type pool struct {
 	conf            core.Pool
-	unprobedHealth  core.HealthSettings // conf.Health for nodes that are not probed
+	unprobedHealth  *core.HealthSettings // conf.Health for nodes that are not probed; nil until one needs it
 	table           *core.Table
 	tableAt         mono.Time // when table was adopted
 	majorityWaitEnd mono.Time // end of PoolView.AwaitsMajority
@@ -215,9 +215,7 @@ func (p *pool) configure(conf *core.Pool) {
 	if placesSessions(conf) && !conf.SlowStartWritten {
 		p.conf.Health.SlowStart = 0
 	}
-	p.unprobedHealth = p.conf.Health
-	p.unprobedHealth.Kind = core.HealthNone
-	p.unprobedHealth.MustPass = false
+	p.unprobedHealth = nil
 }
 
 // updateNodes syncs a pool's nodes with the roster of its table.
