@@ -15,6 +15,7 @@ func (x *Exchange) awaitsWholeBody() bool {
 // bufferBody is the result of a request that has its key. err is the error in the body's framing, if any.
 func (x *Exchange) bufferBody(p *BodyPeek, err error) (PeekResult, LocalReply) {
 	if !x.awaitsWholeBody() {
+		x.flags.buffered = true // a reload must not begin a second peek in the middle of the body
 		return Ready, LocalReply{}
 	}
 	fits := p.body.Bytes <= int64(x.Pool.Settings.BufferBody) && p.framing <= maxBodyFraming

@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"roost/internal/core"
 	"roost/internal/machine/budgettest"
 	"roost/internal/traffic/enginetest"
 )
@@ -157,6 +158,30 @@ func TestBodyIsStreamedWhenBodyMemoryIsUsedUp(t *testing.T) {
 	s.settle()
 	if _, body := requestAt(t, s.node(0)); len(body) != bufferLimit {
 		t.Errorf("the node received %d bytes, want %d", len(body), bufferLimit)
+	}
+}
+
+func TestBufferBodyWithAKeyInTheBody(t *testing.T) {
+	for name, setsItLate := range map[string]bool{"from the start": false, "by a reload during the search": true} {
+		s := newBufferingLoop(t)
+		s.loop.engine.opts.Snapshot.Load().Listeners[0].Routes[0].Keys = []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromJSON, Name: "key"}}}}
+		setLimit := func(n int32) { s.changePool(func(p *core.PoolView) { p.Settings.BufferBody = n }) }
+		if setsItLate {
+			setLimit(0)
+		}
+		parts := []string{`{"a":"` + strings.Repeat("x", 200_000), `","key":"k",`, `"b":1}`}
+		want := strings.Join(parts, "")
+		client := s.send(1<<20, postOfLength(len(want))+parts[0])
+		setLimit(bufferLimit)
+		client.receive([]byte(parts[1]))
+		if s.settle(); (len(s.dialled) > 0) != setsItLate {
+			t.Errorf("%s: %d dials once the key has arrived; want one: %v", name, len(s.dialled), setsItLate)
+		}
+		client.receive([]byte(parts[2]))
+		s.settle()
+		if _, body := requestAt(t, s.node(0)); string(body) != want {
+			t.Errorf("%s: the node received %d bytes, want the body of %d", name, len(body), len(want))
+		}
 	}
 }
 

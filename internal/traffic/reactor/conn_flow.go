@@ -24,6 +24,7 @@ const (
 	// kernel takes over once the transfer is fast, or once the buffer limits it after probationTime.
 	onProbation
 	largeBuffer // see http_large_buffer.go
+	fixedSize   // as for a unix socket, whose sender decides
 )
 
 // probationTime is long enough to fill the buffers on the way to a slow reader.
@@ -100,9 +101,15 @@ func (l *loop) beginInflow(c *conn) {
 	if c.state == multiplexing { // it is always read at once, and its windows limit its streams
 		return
 	}
+	if c.sizing == largeBuffer { // for an upload; see holdResponse
+		return
+	}
 	tight := l.engine.transfersTight.Load()
 	roundTrip, locked := l.kernel.LockReceiveBuffer(c.fd, tight)
 	if !locked {
+		if roundTrip == 0 {
+			c.sizing = fixedSize
+		}
 		return
 	}
 	if !tight {
@@ -156,6 +163,9 @@ func (l *loop) limitUnsent(c *conn) {
 	limit := c.outflow.Level.Piece()
 	if c.state == multiplexing && !c.toNode {
 		limit = min(limit, maxSessionUnsent)
+	}
+	if c.sizing == largeBuffer && c.holdsResponse() {
+		limit = grownBuffer
 	}
 	l.kernel.LimitUnsent(c.fd, limit)
 }

@@ -41,6 +41,10 @@ func (l *loop) holdResponse(ex *exchange, input []byte) bool {
 	if timeout := ex.Settings().HeadTimeout; timeout > 0 && ex.req.Chunked {
 		ex.headDeadline = l.now.Add(timeout)
 	}
+	if node.sizing != largeBuffer && l.engine.reserveLargeBuffer(allLargeBuffers) {
+		node.sizing = largeBuffer // its send buffer lets a short upload end before the node begins to read
+		l.limitUnsent(node)
+	}
 	l.extendHold(ex)
 	return true
 }
@@ -54,6 +58,16 @@ func (l *loop) extendHold(ex *exchange) {
 		l.endHold(ex)
 	}
 	l.arm(ex.node, maxUploadPause)
+}
+
+// holdTimeout ends the wait, unless the node still reads. A socket becomes writable only after it has sent much.
+func (l *loop) holdTimeout(ex *exchange) {
+	_, left := l.stillDelivers(ex.node, maxUploadPause)
+	if ex.node.holdsResponse() && ex.node.writeBlocked() && left > 0 && l.now < ex.headDeadline {
+		l.arm(ex.node, left)
+		return
+	}
+	l.endHold(ex)
 }
 
 // maxReceipt is the longest declared body of a response that waits. It fits a receive buffer that has started small.

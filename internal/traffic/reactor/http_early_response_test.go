@@ -86,6 +86,35 @@ func TestEarlyResponseWaitsForASlowUpload(t *testing.T) {
 	}
 }
 
+func TestUploadBehindAnEarlyResponseGetsALargeBufferIfOneIsFree(t *testing.T) {
+	for memory, want := range map[int64]bool{oneLargeBuffer: true, oneLargeBuffer / 2: false} {
+		s := newEarlyLoop(t)
+		s.loop.engine.opts.TotalMemory = memory
+		e := s.respondEarly(202, earlyBodySize)
+		if got := e.node.unsentLimit == grownBuffer; got != want {
+			t.Errorf("with %d bytes of memory, the socket takes %d unsent bytes; want a large buffer: %v", memory, e.node.unsentLimit, want)
+		}
+		if e.makeRoom(earlyBodySize); s.loop.engine.largeBuffers.Load() != 0 {
+			t.Error("a large buffer is still reserved after the upload")
+		}
+	}
+}
+
+func TestEarlyResponseWaitsWhileABlockedSocketStillDelivers(t *testing.T) {
+	e := newEarlyLoop(t).respondEarly(202, earlyBodySize)
+	for range 10 {
+		e.node.delivered += 1000
+		e.node.deliveredAt = e.kernel.now
+		e.pass(time.Second)
+	}
+	if len(e.client.out) > 0 {
+		t.Fatalf("the client received %q while the node still read, want no response yet", e.client.out)
+	}
+	if e.pass(maxUploadPause); replyOn(e.client).status != 202 {
+		t.Errorf("after the node has stopped, the client received %q, want the 202", e.client.out)
+	}
+}
+
 func TestEndlessUploadGetsItsResponseAfterTheHeadTimeout(t *testing.T) {
 	const timeout = 10 * time.Second
 	s := newSessionLoop(t, func(s *setup) { s.pool.HeadTimeout = timeout })

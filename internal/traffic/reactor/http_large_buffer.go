@@ -1,6 +1,9 @@
 package reactor
 
-import "time"
+import (
+	"math"
+	"time"
+)
 
 // A node with few workers needs one of them for as long as it writes a response. The small buffers of conn_flow.go would
 // let two slow clients stop such a site. So the node's socket gets a large buffer if the client is slow, and if that
@@ -13,6 +16,12 @@ import "time"
 // largeBufferDelay is how long a response must have lasted. It keeps fast clients from costing a connection each.
 const largeBufferDelay = 250 * time.Millisecond
 
+// A response of unknown length may keep its buffer for days, so such responses get only a part of the buffers.
+const (
+	allLargeBuffers       = 1.0
+	largeBuffersOfStreams = 0.5
+)
+
 // offerLargeBuffer is called while a response waits for its client. It returns the time after which to call it again, or 0.
 func (l *loop) offerLargeBuffer(ex *exchange) time.Duration {
 	if !ex.gainsFromLargeBuffer() {
@@ -21,7 +30,11 @@ func (l *loop) offerLargeBuffer(ex *exchange) time.Duration {
 	if wait := largeBufferDelay - l.now.Sub(ex.HeadAt()); wait > 0 {
 		return wait
 	}
-	if !l.engine.reserveLargeBuffer() {
+	part := allLargeBuffers
+	if ex.res.Length < 0 {
+		part = largeBuffersOfStreams
+	}
+	if !l.engine.reserveLargeBuffer(part) {
 		return 0
 	}
 	node := ex.node
@@ -40,7 +53,7 @@ func (ex *exchange) gainsFromLargeBuffer() bool {
 	if ex.phase != phaseResponseBody || ex.sendingRequest() {
 		return false
 	}
-	if node.isStream() || node.sizing == largeBuffer || !node.inflow.Begun() {
+	if node.isStream() || node.sizing == largeBuffer || node.sizing == fixedSize || !node.inflow.Begun() {
 		return false
 	}
 	if ex.res.Length < 0 {
@@ -52,9 +65,10 @@ func (ex *exchange) gainsFromLargeBuffer() bool {
 	return !fitsAlready && rest <= 2*grownBuffer
 }
 
-// reserveLargeBuffer reports whether there is memory for one more large buffer. If so, loop.release gives it back.
-func (e *Engine) reserveLargeBuffer() bool {
-	most := e.opts.TotalMemory / 8 / grownBuffer
+// reserveLargeBuffer takes a large buffer if less than a part of them is in use, and reports whether it did. loop.release
+// gives it back.
+func (e *Engine) reserveLargeBuffer(part float64) bool {
+	most := int64(math.Ceil(part * float64(e.opts.TotalMemory/8/grownBuffer)))
 	if e.transfersTight.Load() || e.largeBuffers.Load() >= most {
 		return false
 	}

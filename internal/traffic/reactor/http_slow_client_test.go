@@ -102,6 +102,19 @@ func TestLargeBuffersAreLimitedAndGivenBack(t *testing.T) {
 	}
 }
 
+func TestStreamsLeaveLargeBuffersForDownloads(t *testing.T) {
+	s := newLoopWithMemory(t, 2*oneLargeBuffer)
+	for _, c := range []struct {
+		head string
+		want bool
+	}{{unlimitedHead, true}, {unlimitedHead, false}, {headOfLength(5_000_000), true}} {
+		_, node := s.slowDownload(c.head, 0)
+		if s.pass(time.Second); (node.receiveBuffer == grownBuffer) != c.want {
+			t.Errorf("after %q, the buffer has %d bytes; want a large one: %v", c.head, node.receiveBuffer, c.want)
+		}
+	}
+}
+
 func TestFastResponseKeepsItsNodeConnection(t *testing.T) {
 	const length = 300_000
 	s := newLoopWithMemory(t, oneLargeBuffer)
@@ -132,19 +145,21 @@ func TestRefusedClientLingersWhileItKeepsSending(t *testing.T) {
 
 func TestReadersThatTakeNothingGoFirstWhenMemoryIsShort(t *testing.T) {
 	for _, c := range []struct {
-		name       string
-		pause      time.Duration
-		head       string // longHead is refused above the budget, so those transfers cannot exceed it far
-		wantClosed bool
+		name         string
+		pause, waits time.Duration // since data last flowed, and since the transfer began
+		head         string        // longHead is refused above the budget, so those transfers cannot exceed it far
+		wantClosed   bool
 	}{
-		{"dead, at the budget", deadAfter, longHead, true},
-		{"paused, at the budget", pausedAfter, longHead, false},
-		{"paused, far above the budget", pausedAfter, unlimitedHead, true},
-		{"slow, far above the budget", 0, unlimitedHead, false},
+		{"dead, at the budget", deadAfter, deadAfter, longHead, true},
+		{"idle until now, at the budget", deadAfter, 0, longHead, false},
+		{"paused, at the budget", pausedAfter, deadAfter, longHead, false},
+		{"paused, far above the budget", pausedAfter, deadAfter, unlimitedHead, true},
+		{"slow, far above the budget", 0, deadAfter, unlimitedHead, false},
 	} {
 		s := newLoopWithMemory(t, 4<<20)
 		oldest, _ := s.slowDownload(longHead, 0)
 		oldest.delivered = 1000
+		s.pass(c.waits)
 		oldest.deliveredAt = s.kernel.now.Add(-c.pause)
 		for range 30 {
 			s.slowDownload(c.head, 0)

@@ -163,7 +163,7 @@ func (l *loop) nodeTimeout(ex *exchange) {
 	uploads := !u.complete && l.now.Sub(u.lastProgress) < ex.Settings().BodyTimeout
 	switch {
 	case u.early == responseHeld || u.early == responseDue:
-		l.endHold(ex)
+		l.holdTimeout(ex)
 	case ex.node.writeBlocked() && ex.phase == phaseResponseHead: // nodeWriteTimeout includes the time for the head
 		l.failAttempt(ex, core.StageHead, core.FaultTimeout, errHeadTimeout)
 	case ex.node.writeBlocked():

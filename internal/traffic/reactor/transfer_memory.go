@@ -143,7 +143,7 @@ func (l *loop) checkTransfers() {
 	}
 	if all > budget {
 		want := int64(float64(all-budget) / float64(all) * float64(own))
-		want = l.shedWhere(want, func(c *conn, _ transfer) bool { return l.pauseOfReader(c) >= deadAfter })
+		want = l.shedWhere(want, func(c *conn, t transfer) bool { return l.hasPaused(c, t, deadAfter) })
 		if all > budget/8*9 {
 			l.shedTransfers(want)
 		}
@@ -194,7 +194,7 @@ func (e *Engine) heldBySockets() int64 {
 func (l *loop) shedTransfers(want int64) {
 	m := &l.transfers
 	mean := m.held.Load() / int64(max(len(m.watched), 1))
-	want = l.shedWhere(want, func(c *conn, _ transfer) bool { return l.pauseOfReader(c) >= pausedAfter })
+	want = l.shedWhere(want, func(c *conn, t transfer) bool { return l.hasPaused(c, t, pausedAfter) })
 	want = l.shedWhere(want, func(c *conn, t transfer) bool { return c.isStalled() && t.bytes > 4*mean })
 	want = l.shedWhere(want, func(c *conn, _ transfer) bool { return c.isStalled() })
 	l.shedWhere(want, func(c *conn, t transfer) bool { return c.hasBacklog() || l.now.Sub(t.since) >= deliveryTime })
@@ -216,7 +216,12 @@ func (l *loop) shedWhere(want int64, matches func(client *conn, t transfer) bool
 	return want
 }
 
-// pauseOfReader returns for how long a transfer has waited in vain for a reader to which the send timeout applies.
+// hasPaused reports whether a transfer has waited for its reader for d. The time before it had data does not count.
+func (l *loop) hasPaused(client *conn, t transfer, d time.Duration) bool {
+	return l.now.Sub(t.since) >= d && l.pauseOfReader(client) >= d
+}
+
+// pauseOfReader returns for how long a blocked reader has taken no data, or 0 if the send timeout does not apply to it.
 func (l *loop) pauseOfReader(client *conn) time.Duration {
 	reader := client
 	if t := client.tunnel; t != nil && t.node != nil && !client.writeBlocked() {
