@@ -14,6 +14,7 @@ import (
 // that the stray search need not touch the connections.
 type longList struct {
 	pool  core.PoolID
+	index int     // position in loop.longLists
 	conns []int32 // slab indexes of the node connections
 	// keys is parallel to conns; 0 means not hashed yet. It is empty until the search needs it.
 	keys []core.KeyHash
@@ -29,6 +30,8 @@ func (l *loop) trackLong(node *conn, pool core.PoolID) {
 	if list == nil {
 		list = &longList{pool: pool}
 		l.longConns[node.live()] = list
+		list.index = len(l.longLists)
+		l.longLists = append(l.longLists, list)
 	}
 	l.strays.connsChanged()
 	if node.created < list.replaced { // its handshake was in progress
@@ -61,7 +64,16 @@ func (l *loop) untrackLong(node *conn) {
 	}
 	if last == 0 {
 		delete(l.longConns, node.live())
+		l.removeLongList(list)
 	}
+}
+
+func (l *loop) removeLongList(list *longList) {
+	last := len(l.longLists) - 1
+	l.longLists[last].index = list.index
+	l.longLists[list.index] = l.longLists[last]
+	l.longLists[last] = nil
+	l.longLists = l.longLists[:last]
 }
 
 // noteUse reports the key of a closing long connection, which may have been too short-lived to

@@ -58,7 +58,11 @@ func (l *loop) endSilentConns() {
 	}
 	share := max(silenceChecks/len(l.longConns), 1)
 	ended := 0
-	for _, list := range l.longConns {
+	for i := len(l.longLists) - 1; i >= 0; i-- { // backwards, because the last list takes the place of an empty one
+		if i >= len(l.longLists) {
+			continue
+		}
+		list := l.longLists[i]
 		for left := min(share, len(list.conns)); left > 0 && len(list.conns) > 0 && ended < maxEvictions; {
 			list.examined = (list.examined + 1) % len(list.conns)
 			if l.endIfSilent(l.slab.at(list.conns[list.examined])) {

@@ -38,6 +38,17 @@ func TestRunsRepeatExactly(t *testing.T) {
 	}
 }
 
+// In this scene, the connections to several dead machines end at once.
+func TestRunWithOpenConnectionsRepeatsExactly(t *testing.T) {
+	r := Run{Scene: scene.Generate(2000175), Program: Roost, Seed: 1}
+	first := mustPlay(t, r)
+	for range 3 {
+		if again := mustPlay(t, r); again != first {
+			t.Fatalf("the scene gave %+v, and then %+v", first, again)
+		}
+	}
+}
+
 // A few sessions may split, if their first two calls overlap.
 func TestCalmPoolsDoNoHarm(t *testing.T) {
 	for _, kind := range scene.Kinds() {
