@@ -72,7 +72,8 @@ type clusterState struct {
 	agentNodes  AgentNodes            // see Lists.AgentNodes
 	savedPeers  []SavedPeer           // restored in the first step
 
-	credit credit // see pair.go
+	credit   credit                // see pair.go
+	listedAt map[nodeKey]mono.Time // in a pair, when this balancer last listed each of its recent nodes
 
 	seat      Seat
 	savedSeat Seat // last Seat passed to SeatChanged

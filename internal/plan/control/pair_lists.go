@@ -1,15 +1,20 @@
 package control
 
 import (
+	"maps"
 	"slices"
+	"time"
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
 )
 
 // A node stays in a table while any voter lists it. In a pair, an absent balancer's file would then overrule the only one
-// that an operator can still edit. So the absent one cedes the nodes that this balancer lists too. Those that only it
-// lists stay for voterSilence, as in any cluster.
+// that an operator can still edit. So the absent one cedes the nodes that this balancer lists too, or still listed
+// when the partner failed. Those that only it lists stay for voterSilence, as in any cluster.
+
+// unnoticedFailure is more than the time that it takes to find a balancer unreachable.
+const unnoticedFailure = 10 * time.Second
 
 // ceded is the part of a peer's lists that no longer counts.
 type ceded struct {
@@ -25,12 +30,13 @@ func (c *clusterState) isAbsentPartner(id core.MemberID) bool {
 // updateCeded must be called before the configuration or the listings change.
 func (w *World) updateCeded(now mono.Time) {
 	c := &w.cluster
+	w.noteOwnNodes(now)
 	for _, id := range votersAndRetired(c.manifest) {
 		p := c.peers[id]
 		switch {
 		case p == nil || w.cfg == nil:
 		case c.isAbsentPartner(id):
-			p.ceded.add(w.cfg, w.listings)
+			p.ceded.add(c.listedAt)
 			p.ceded.all = p.ceded.all || c.hasExpired(now, id)
 		case !p.reachable || p.ceded.nodes == nil:
 		case now.Sub(p.since) < syncTimeout: // it may be about to send new lists
@@ -41,24 +47,39 @@ func (w *World) updateCeded(now mono.Time) {
 	}
 }
 
-func (d *ceded) add(cfg *core.Config, listings []core.Listing) {
-	if d.nodes == nil {
-		d.nodes = map[nodeKey]bool{}
+// noteOwnNodes updates clusterState.listedAt.
+func (w *World) noteOwnNodes(now mono.Time) {
+	c := &w.cluster
+	if w.cfg == nil || !c.hasTwoVoters() {
+		c.listedAt = nil
+		return
 	}
-	for i := range cfg.Pools {
-		d.addNodes(cfg.Pools[i].ID, cfg.Pools[i].Intent.Nodes)
+	if c.listedAt == nil {
+		c.listedAt = map[nodeKey]mono.Time{}
 	}
-	for i := range listings {
-		d.addNodes(listings[i].Pool, listings[i].Nodes)
+	maps.DeleteFunc(c.listedAt, func(_ nodeKey, at mono.Time) bool { return now.Sub(at) > unnoticedFailure })
+	note := func(pool core.PoolID, nodes []core.Node) {
+		for i := range nodes {
+			c.listedAt[nodeKey{pool, nodes[i].ID}] = now
+		}
+	}
+	for i := range w.cfg.Pools {
+		note(w.cfg.Pools[i].ID, w.cfg.Pools[i].Intent.Nodes)
+	}
+	for i := range w.listings {
+		note(w.listings[i].Pool, w.listings[i].Nodes)
 	}
 }
 
-func (d *ceded) addNodes(pool core.PoolID, nodes []core.Node) {
+func (d *ceded) add(listed map[nodeKey]mono.Time) {
+	if d.nodes == nil {
+		d.nodes = map[nodeKey]bool{}
+	}
 	if d.all { // the set would grow with every new node, for weeks
 		return
 	}
-	for i := range nodes {
-		d.nodes[nodeKey{pool, nodes[i].ID}] = true
+	for key := range listed {
+		d.nodes[key] = true
 	}
 }
 

@@ -28,6 +28,21 @@ func TestAbsentPartnerKeepsOnlyItsOwnNodesAndOnlyForAWhile(t *testing.T) {
 	}
 }
 
+func TestReloadBeforeThePartnersFailureIsNoticedTakesEffect(t *testing.T) {
+	for _, voters := range []string{"me p", "p me"} {
+		for noticedAfter, want := range map[time.Duration]string{6 * time.Second: "a", time.Minute: "a b"} {
+			s := joined(t, savedBy("me", voters), cacheConfig("ab"), "p")
+			s.from("p", listsWith("ab"))
+			s.run(time.Minute)
+			s.do(Configured{cacheConfig("a")})
+			s.run(noticedAfter)
+			s.reach("")
+			s.run(time.Second)
+			s.want("table if the partner is lost after "+noticedAfter.String(), s.tableNodes(), want)
+		}
+	}
+}
+
 func TestFirstOfTwoVotersHandsOverTheTieAtItsShutdown(t *testing.T) {
 	s := joined(t, savedBy("me", "p me"), cacheConfig("a", withStrictOwners), "p")
 	s.report("p", "draining lends-to=me")
