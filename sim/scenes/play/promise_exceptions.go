@@ -136,8 +136,11 @@ func (o *observer) exceptionForKey(at *node) Exception {
 
 func (o *observer) exceptionForRecovery(lost float64) Exception {
 	const missesKeysAfter = 30 // seconds
-	isLong := func(e scene.Event) bool { return e.For >= missesKeysAfter && e.Action != scene.Slow }
-	hasColdNode := o.hasEmptyNode() || slices.ContainsFunc(o.Scene.Events, isLong)
+	// A node that is slow, or flaps, goes on getting its keys.
+	isLongAbsence := func(e scene.Event) bool {
+		return e.For >= missesKeysAfter && e.Action != scene.Slow && e.Action != scene.Flap
+	}
+	hasColdNode := o.hasEmptyNode() || slices.ContainsFunc(o.Scene.Events, isLongAbsence)
 	if o.Scene.InFlight > 0 && o.Scene.ColdWait > 0 && hasColdNode {
 		return ColdStarts
 	}
