@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"fmt"
 	"io"
+	"math"
 	"net"
 	"net/http"
 	"runtime"
@@ -72,12 +73,17 @@ func TestClosedLongLivedTLSConnectionsAreReportedAsFreed(t *testing.T) {
 }
 
 // heapInUse returns the number of live bytes on the heap.
+// heapInUse returns the least of several readings. The sync.Pools are empty only after the second collection, and a
+// reading includes the garbage of any periodic job that a loop has just run.
 func heapInUse() int {
-	var m runtime.MemStats
-	runtime.GC()
-	runtime.GC() // a second collection empties the sync.Pools
-	runtime.ReadMemStats(&m)
-	return int(m.HeapAlloc)
+	least := math.MaxInt
+	for range 5 {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		least = min(least, int(m.HeapAlloc))
+	}
+	return least
 }
 
 func TestStalledHandshakesFitTheirEstimate(t *testing.T) {
