@@ -37,8 +37,9 @@ func transferCases() []Case {
 		c.Tuned = true
 		c.Goal = Goal{AllMemory, 1, 0.5}
 	}
-	// Roost spends memory on these downloads if it has enough, so only the limited case has a goal.
+	// Roost spends memory on these downloads if it has enough, so only the limited case has a bar.
 	file := Case{Name: "transfer-file", About: "downloads of 3 MB at 200 KB/s", Path: pathFile, Kind: Transfer, Threads: 2, Conns: transferConns, Tuned: true}
+	file.Goal = Goal{Of: AllMemory}
 	limited := file
 	limited.Name = "transfer-file-128m"
 	limited.About += ", while Roost has 128 MiB"
