@@ -47,18 +47,19 @@ func TestLargeBodiesStreamInConstantMemory(t *testing.T) {
 		h2c     bool
 		chunked bool
 		bytes   int64
+		window  int64 // memory for the flow-control window of an upload
 	}{
-		{"5 GB by HTTP/1.1", false, false, 5_000_000_000},
-		{"256 MiB in chunks", false, true, 256 << 20},
-		{"256 MiB by HTTP/2", true, false, 256 << 20},
+		{"5 GB by HTTP/1.1", false, false, 5_000_000_000, 0},
+		{"256 MiB in chunks", false, true, 256 << 20, 0},
+		{"256 MiB by HTTP/2", true, false, 256 << 20, streamWindowMemory},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			client := newClient(t, c.h2c)
 			t.Run("up", func(t *testing.T) {
-				checkMemoryGrowth(t, b, c.bytes, func(n int64) { upload(t, client, b.url("/bulk"), n, c.chunked) })
+				checkMemoryGrowth(t, b, c.bytes, maxGrowth+c.window, func(n int64) { upload(t, client, b.url("/bulk"), n, c.chunked) })
 			})
 			t.Run("down", func(t *testing.T) {
-				checkMemoryGrowth(t, b, c.bytes, func(n int64) { download(t, client, b.url("/bulk"), n, c.chunked) })
+				checkMemoryGrowth(t, b, c.bytes, maxGrowth, func(n int64) { download(t, client, b.url("/bulk"), n, c.chunked) })
 			})
 		})
 	}
@@ -118,8 +119,12 @@ func download(t *testing.T, client *http.Client, url string, n int64, chunked bo
 // uncollected garbage.
 const maxGrowth = 20 << 20
 
-// checkMemoryGrowth checks that a transfer of n bytes raises the balancer's peak resident memory by at most maxGrowth.
-func checkMemoryGrowth(t *testing.T, b *balancer, n int64, move func(n int64)) {
+// streamWindowMemory is the most that the window of a fast HTTP/2 upload adds. The window reaches 4 MiB. Its buffer grows by
+// half, so 4 and 6 MiB are in use during the copy, and the garbage collector lets the heap reach twice that.
+const streamWindowMemory = 2 * (4 + 6) << 20
+
+// checkMemoryGrowth checks that a transfer of n bytes raises the balancer's peak resident memory by at most limit.
+func checkMemoryGrowth(t *testing.T, b *balancer, n, limit int64, move func(n int64)) {
 	t.Helper()
 	move(8 << 20) // warms up buffers and pools
 	before := b.resetPeak(t)
@@ -132,8 +137,8 @@ func checkMemoryGrowth(t *testing.T, b *balancer, n int64, move func(n int64)) {
 	}
 	peak := b.memory(t, "VmHWM:")
 	t.Logf("resident %d KiB before, peak %d KiB", before>>10, peak>>10)
-	if peak-before > maxGrowth {
-		t.Errorf("resident memory grew from %d to %d KiB, want growth of at most %d KiB", before>>10, peak>>10, maxGrowth>>10)
+	if peak-before > limit {
+		t.Errorf("resident memory grew from %d to %d KiB, want growth of at most %d KiB", before>>10, peak>>10, limit>>10)
 	}
 }
 
