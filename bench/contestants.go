@@ -81,7 +81,7 @@ func (c contestant) takesPart(cs Case) bool {
 	case cs.Kind == Transfer:
 		return c.name != blindRelay && c.name != "nginx-tuned" // nginx has no limit for unsent bytes on Linux
 	case cs.Auth || cs.Gzip:
-		return c.bin == "nginx" || c.name == "roost"
+		return c.bin == "nginx" || c.bin == "roost"
 	case c.name == blindRelay:
 		return cs.relayable()
 	case cs.Members > 0:

@@ -120,28 +120,25 @@ func run(ctx context.Context, o options, out, errs io.Writer) (err error) {
 		return err
 	}
 	if slices.ContainsFunc(o.cases, func(c Case) bool { return c.Program != "" }) {
-		h.services, err = h.findOurs(ctx, serviceContestants)
-		if err == nil {
-			h.services, err = h.withBefore(ctx, h.services)
-		}
+		h.services, err = h.findWithBefore(ctx, serviceContestants, "roost")
 		if err != nil {
 			return err
 		}
 	}
 	if slices.ContainsFunc(o.cases, func(c Case) bool { return c.Apps > 0 }) {
-		h.apps, err = h.findOurs(ctx, appContestants)
+		h.apps, err = h.findWithBefore(ctx, appContestants, "300 applications")
 		if err != nil {
 			return err
 		}
 	}
 	if slices.ContainsFunc(o.cases, func(c Case) bool { return c.Agent }) {
-		h.keys, err = h.findOurs(ctx, keyContestants)
+		h.keys, err = h.findWithBefore(ctx, keyContestants, "json, conversation")
 		if err != nil {
 			return err
 		}
 	}
 	if slices.ContainsFunc(o.cases, func(c Case) bool { return c.Sessions > 0 }) {
-		h.cookies, err = h.findOurs(ctx, cookieContestants)
+		h.cookies, err = h.findWithBefore(ctx, cookieContestants, "cookie")
 		if err != nil {
 			return err
 		}
@@ -266,19 +263,22 @@ func (h *harness) findOurs(ctx context.Context, contestants []contestant) (all [
 	return all, nil
 }
 
-// withBefore adds the binary of -before, started in the same way as the contestant "roost".
-func (h *harness) withBefore(ctx context.Context, all []found) (_ []found, err error) {
-	if h.o.before == "" {
-		return all, nil
+// findWithBefore is like findOurs, but adds the binary of -before. That is started in the same way as the
+// contestant named twin, and follows it in the list.
+func (h *harness) findWithBefore(ctx context.Context, list []contestant, twin string) ([]found, error) {
+	all, err := h.findOurs(ctx, list)
+	if err != nil || h.o.before == "" {
+		return all, err
 	}
-	f := all[slices.IndexFunc(all, func(f found) bool { return f.name == "roost" })]
+	i := slices.IndexFunc(all, func(f found) bool { return f.name == twin })
+	f := all[i]
 	f.name = roostBefore
 	f.path = h.o.before
 	f.versionOutput, err = runOutput(ctx, f.path, "version")
 	if err != nil {
 		return nil, fmt.Errorf("get the version of %s: %w: %s", f.path, err, firstLine(f.versionOutput))
 	}
-	return append(all, f), nil
+	return slices.Insert(all, i+1, f), nil
 }
 
 // runOutput runs a program and returns its combined output.

@@ -29,9 +29,13 @@ type Verdict struct {
 // verdicts judges Roost by each goal of a case, and adds separate comparisons with roostBefore and
 // the blind relay.
 func (r *Result) verdicts() (vs []Verdict) {
-	for _, row := range r.Rows {
+	for i, row := range r.Rows {
 		if row.Peer || row.Context || row.Name == roostBefore {
 			continue
+		}
+		others := []string{blindRelay}
+		if i+1 < len(r.Rows) && r.Rows[i+1].Name == roostBefore { // it has the configuration of the row above it
+			others = []string{roostBefore, blindRelay}
 		}
 		for _, g := range r.Case.goals() {
 			v := r.compare(row, r.better(g.Of), g.Of)
@@ -49,7 +53,7 @@ func (r *Result) verdicts() (vs []Verdict) {
 				v.OK = r.judge(g, row.Median, v.Ratio)
 			}
 			vs = append(vs, v)
-			for _, name := range []string{roostBefore, blindRelay} {
+			for _, name := range others {
 				if other := r.valid(name); other != nil && row.Invalid == "" {
 					vs = append(vs, r.compare(row, other, g.Of))
 				}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"slices"
 	"strings"
 	"testing"
 )
@@ -92,6 +93,21 @@ func TestEarlierRoostGetsARatioButNoGoal(t *testing.T) {
 	vs := r.verdicts()
 	if len(vs) != 2 || vs[0].Peer != "nginx" || vs[0].OK != "aim" || vs[1].Peer != roostBefore || vs[1].Ratio != 1.25 {
 		t.Errorf("verdicts = %+v, want aim against nginx, then a ratio of 1.25 against %s", vs, roostBefore)
+	}
+}
+
+func TestEarlierRoostIsComparedOnlyWithTheSameConfiguration(t *testing.T) {
+	costs := func(us float64) []Sample { return []Sample{{Requests: 1, CPU: us}} }
+	r := Result{Case: Case{Goal: Goal{CPU, 1.3, 1.3}}, Rows: []Row{{Name: "header", Peer: true, Rounds: costs(10)},
+		{Name: "conversation", Rounds: costs(11)}, {Name: "json", Rounds: costs(12)}, {Name: roostBefore, Rounds: costs(12)}}}
+	r.settle()
+	var got []string
+	for _, v := range r.verdicts() {
+		got = append(got, v.Name+" against "+v.Peer)
+	}
+	want := []string{"conversation against header", "json against header", "json against " + roostBefore}
+	if !slices.Equal(got, want) {
+		t.Errorf("verdicts = %q, want %q", got, want)
 	}
 }
 
