@@ -1,6 +1,8 @@
 package e2e
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
@@ -46,6 +48,16 @@ func (m backupMachine) run(t *testing.T, dir, block string) {
 	mustRun(t, dir, "sh", "-ec", script)
 }
 
+// keysSavedAt returns the time of the last line in the journal of remembered keys, or the zero time if that line is incomplete.
+func (m backupMachine) keysSavedAt() time.Time {
+	journal, _ := os.ReadFile(filepath.Join(m.state, "choices.journal"))
+	var last struct{ Saved time.Time }
+	if json.Unmarshal(journal[bytes.LastIndexByte(journal, '\n')+1:], &last) != nil {
+		return time.Time{}
+	}
+	return last.Saved
+}
+
 func TestBackupOfTheGuideRestoresABalancer(t *testing.T) {
 	t.Parallel()
 	_, section, _ := strings.Cut(readText(t, "../docs/guide/operating.md"), "## Backing up and restoring")
@@ -89,7 +101,13 @@ func TestBackupOfTheGuideRestoresABalancer(t *testing.T) {
 	for _, pool := range []string{"sessions", "tenants"} {
 		b.must(t, "nodes", "add", "n3="+nodes[2], "--pool", pool, "--wait")
 	}
-	<-time.After(7 * time.Second) // a backup may lack the last five seconds
+	placed := time.Now()
+	extra := 0
+	waittest.For(t, "the keys are in the journal", func() bool {
+		extra++
+		nodesOf([]string{fmt.Sprint("/sessions/extra", extra)}) // only a change is written
+		return first.keysSavedAt().After(placed)
+	})
 
 	dir := t.TempDir()
 	first.run(t, dir, blocks[0][1])
