@@ -97,22 +97,27 @@ func (p *pool) postgres(what string, u dburl.URL) error {
 // servers splits a multi-host pgx configuration into one configuration per host, each with its own
 // TLS and plaintext fallbacks. It also returns the hosts' display names.
 func servers(c *pgx.ConnConfig) (all []*pgx.ConnConfig, names []string) {
-	ways := append([]*pgconn.FallbackConfig{{Host: c.Host, Port: c.Port, TLSConfig: c.TLSConfig}}, c.Fallbacks...)
-	for _, way := range ways {
+	for _, way := range waysOf(c) {
 		name := address(way.Host, way.Port)
-		if i := slices.Index(names, name); i >= 0 {
-			all[i].Fallbacks = append(all[i].Fallbacks, way)
+		if slices.Contains(names, name) {
 			continue
 		}
+		// pgx finds a client certificate by the address of the TLS configuration, so that must come from the same copy.
 		one := c.Copy()
+		own := slices.DeleteFunc(waysOf(one), func(w *pgconn.FallbackConfig) bool { return address(w.Host, w.Port) != name })
 		one.Host = way.Host
 		one.Port = way.Port
-		one.TLSConfig = way.TLSConfig
-		one.Fallbacks = nil
+		one.TLSConfig = own[0].TLSConfig
+		one.Fallbacks = own[1:]
 		all = append(all, one)
 		names = append(names, name)
 	}
 	return all, names
+}
+
+// waysOf returns each combination of host and TLS that pgx tries, in its order.
+func waysOf(c *pgx.ConnConfig) []*pgconn.FallbackConfig {
+	return append([]*pgconn.FallbackConfig{{Host: c.Host, Port: c.Port, TLSConfig: c.TLSConfig}}, c.Fallbacks...)
 }
 
 func address(host string, port uint16) string {
