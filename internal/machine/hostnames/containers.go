@@ -14,6 +14,11 @@ import (
 // must not stand in then, because the next container gets it.
 //
 // A name counts as a container's if this process uses an engine's resolver, and shares a network with the address.
+// Other machines may be on that network too, as with macvlan, so a name in another domain does not count.
+
+func isContainerName(host string) bool {
+	return !strings.Contains(strings.TrimSuffix(host, ".dns.podman"), ".")
+}
 
 // containerTest returns the function that reports whether addresses belong to a container.
 func containerTest() func([]netip.Addr) bool {

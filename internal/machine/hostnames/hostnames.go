@@ -1,8 +1,8 @@
 // Package hostnames resolves the host names of nodes. It is the only cache of their addresses: health checks,
 // requests and relays share one Resolver, so that requests reach the machine that has passed the checks.
 //
-//  1. An answer serves new connections for a quarter of a second, which is too short for its addresses to pass to
-//     another server. The answers of a slow resolver serve for longer, so that few connections wait for it.
+//  1. An answer serves new connections for a second, or a quarter of that for a container. That is too short for its
+//     addresses to pass to another server. The answers of a slow resolver serve for longer, so that few connections wait for it.
 //  2. While the resolver fails or is late, a name keeps its last addresses. It loses them if it is reported not to
 //     exist. For the name of a container, a failure means the same (containers.go).
 //  3. The addresses are dialed in order, each with a head start, and the first connection wins. Those that have
@@ -110,7 +110,7 @@ func (r *Resolver) Lookup(ctx context.Context, host string, timeout time.Duratio
 	case isLate && n.needsAnswer():
 		return nil, false, &net.DNSError{Name: host, Err: "i/o timeout", IsTimeout: true}
 	case isLate:
-		n.expiresAt = time.Now().Add(minLifetime)
+		n.expiresAt = time.Now().Add(freshFor)
 		r.publish(n)
 	case !n.usable:
 		return nil, false, n.err
@@ -126,26 +126,26 @@ func (r *Resolver) startQuery(host string, timeout time.Duration) (n *name, done
 	n = r.nameFor(host)
 	switch {
 	case n.pending != nil:
-	case n.usable && time.Since(n.answeredAt) < minLifetime:
+	case n.usable && time.Since(n.answeredAt) < freshFor:
 	case r.ctx.Err() != nil:
 		n.err = r.ctx.Err()
 	default:
 		n.pending = make(chan struct{})
 		n.queriedAt = time.Now()
-		hadAddresses := n.usable
-		r.queries.Go(func() { r.refresh(n, hadAddresses) })
+		last := n.ordered()
+		r.queries.Go(func() { r.refresh(n, last) })
 	}
 	return n, n.pending, n.waitTime(timeout)
 }
 
-// refresh queries a name, and stores the result.
-func (r *Resolver) refresh(n *name, hadAddresses bool) {
+// refresh queries a name, and stores the result. last holds its current addresses.
+func (r *Resolver) refresh(n *name, last []netip.Addr) {
 	ctx, cancel := context.WithTimeout(r.ctx, queryTimeout)
 	defer cancel()
 	addrs, err := r.query(ctx, n.host, false)
-	if isGone(err) && hadAddresses {
-		// Package net also reports this if the query with the right search domain has failed, and the
-		// bare name does not exist. Strict queries are not the default, because some servers fail all
+	if (err == nil || isGone(err)) && losesFamily(last, addrs) {
+		// Package net also reports this if the query for one family has failed, or if the query with the right search
+		// domain has failed and the bare name does not exist. Strict queries are not the default, because some servers fail all
 		// AAAA queries.
 		addrs, err = r.query(ctx, n.host, true)
 	}

@@ -49,6 +49,13 @@ func gone(context.Context, string, bool) ([]netip.Addr, error) {
 	return nil, &net.DNSError{IsNotFound: true}
 }
 
+func failsForIPv6(ctx context.Context, host string, strict bool) ([]netip.Addr, error) {
+	if strict {
+		return fails(ctx, host, strict)
+	}
+	return answers(0, "10.0.0.1")(ctx, host, strict)
+}
+
 func failsInSearchDomain(_ context.Context, _ string, strict bool) ([]netip.Addr, error) {
 	return nil, &net.DNSError{IsNotFound: !strict, IsTemporary: strict}
 }
@@ -84,8 +91,10 @@ func TestNameKeepsItsAddressesUntilTheResolverAnswers(t *testing.T) {
 			{fails, "[] error", 0, 0, false},
 			{answers(2*brief, "::2"), "[::2]", 2 * brief, 0, false},
 		},
-		"server failure": {{serverFails, "[::1] stale", 0, 0, true}},
-		"search domain":  {{failsInSearchDomain, "[::1] stale", 0, 0, true}},
+		"server failure":   {{serverFails, "[::1] stale", 0, 0, true}},
+		"one family fails": {{failsForIPv6, "[::1] stale", 0, 0, true}},
+		"other family":     {{answers(0, "10.0.0.1"), "[10.0.0.1]", 0, 0, false}},
+		"search domain":    {{failsInSearchDomain, "[::1] stale", 0, 0, true}},
 	} {
 		clocktest.Run(t, func(t *testing.T) {
 			r := start(t, answers(0, "::1"))
@@ -94,7 +103,7 @@ func TestNameKeepsItsAddressesUntilTheResolverAnswers(t *testing.T) {
 				if s.query != nil {
 					r.query = s.query
 				}
-				time.Sleep(minLifetime)
+				time.Sleep(freshFor)
 				began := time.Now()
 				addrs, stale, err := r.Lookup(t.Context(), "a.test", time.Second)
 				got := fmt.Sprint(addrs)
@@ -196,9 +205,9 @@ func TestContainerKeepsItsAddressOnlyWhileTheEngineIsDown(t *testing.T) {
 			r.isContainer = func([]netip.Addr) bool { return true }
 			r.Lookup(t.Context(), "shop", 0)
 			r.query = query
-			time.Sleep(minLifetime)
+			time.Sleep(freshFor)
 			if addrs := r.Cached("shop"); addrs != nil {
-				t.Errorf("Cached() = %v after %v, want nil", addrs, minLifetime)
+				t.Errorf("Cached() = %v after %v, want nil", addrs, freshFor)
 			}
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 			defer cancel()
@@ -207,6 +216,14 @@ func TestContainerKeepsItsAddressOnlyWhileTheEngineIsDown(t *testing.T) {
 				t.Errorf("%s: Lookup() = %v, %v; want the old address: %t", cause, addrs, err, keeps)
 			}
 		})
+	}
+}
+
+func TestNameInAnotherDomainIsNoContainer(t *testing.T) {
+	for host, want := range map[string]bool{"shop": true, "shop.dns.podman": true, "nas.lan": false} {
+		if got := isContainerName(host); got != want {
+			t.Errorf("isContainerName(%q) = %t, want %t", host, got, want)
+		}
 	}
 }
 
@@ -226,7 +243,7 @@ func TestEngineResolverIsRecognized(t *testing.T) {
 func TestAnswersOfASlowResolverServeLonger(t *testing.T) {
 	const ms = time.Millisecond
 	for want, delays := range map[time.Duration][]time.Duration{
-		250 * ms:        {ms, 400 * ms, 400 * ms},
+		time.Second:     {ms, 400 * ms, 400 * ms},
 		2 * time.Second: {20 * ms},
 		5 * time.Second: {ms, 400 * ms, 400 * ms, 400 * ms},
 	} {

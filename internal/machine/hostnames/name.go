@@ -9,10 +9,13 @@ import (
 
 const (
 	// An answer serves for lifetimeFactor times as long as the resolver needs for a query, so that about one new
-	// connection in a hundred waits. minLifetime and maxLifetime bound that time.
+	// connection in a hundred waits. minLifetime and maxLifetime bound that time. With less, a few busy names
+	// exceed the rate limits of common resolvers.
 	lifetimeFactor = 100
-	minLifetime    = 250 * time.Millisecond
+	minLifetime    = time.Second
 	maxLifetime    = 5 * time.Second
+	// freshFor is how long an answer is too new to be repeated. It is also the lifetime for the name of a container.
+	freshFor = 250 * time.Millisecond
 	// timedQueries is the number of recent queries of which the fastest counts. A cache misses now and then.
 	timedQueries = 3
 
@@ -64,7 +67,7 @@ func (n *name) setAddresses(answered []netip.Addr, isContainer func([]netip.Addr
 	isMissing := func(old netip.Addr) bool { return !slices.Contains(addrs, old) }
 	loses := slices.ContainsFunc(n.addrs, isMissing)
 	if loses || !n.usable {
-		n.isContainer = isContainer(addrs)
+		n.isContainer = isContainerName(n.host) && isContainer(addrs)
 	}
 	if loses {
 		n.hasLost = true
@@ -76,6 +79,13 @@ func (n *name) setAddresses(answered []netip.Addr, isContainer func([]netip.Addr
 	}
 	n.addrs = addrs
 	n.usable = true
+}
+
+// losesFamily reports whether an answer lacks all IPv4 or all IPv6 addresses, although the last one had some.
+func losesFamily(last, answered []netip.Addr) bool {
+	return slices.ContainsFunc(last, func(old netip.Addr) bool {
+		return !slices.ContainsFunc(answered, func(a netip.Addr) bool { return a.Unmap().Is4() == old.Is4() })
+	})
 }
 
 // rotates reports whether each answer seems to have only a part of the name's addresses.
@@ -99,7 +109,7 @@ func (n *name) endQuery(err error) {
 
 func (n *name) lifetime() time.Duration {
 	if n.isContainer {
-		return minLifetime
+		return freshFor
 	}
 	return min(max(lifetimeFactor*slices.Min(n.queryTimes), minLifetime), maxLifetime)
 }
