@@ -42,7 +42,7 @@ func File(r *core.Render, cfg *core.Config, m Machine) (*Output, error) {
 	if r.Socket == "" {
 		frame = out.Text
 	}
-	out.setMark(append(slices.Clip(frame), m.namesWithoutAddress()...), m.TLSVersion)
+	out.setMark(frame, m.TLSVersion)
 	out.Text = m.withLastAddresses(out.Text)
 	return out, nil
 }

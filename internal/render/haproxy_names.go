@@ -1,26 +1,17 @@
 package render
 
 import (
-	"maps"
 	"regexp"
 	"slices"
-	"strings"
 )
 
 // HAProxy resolves a host name only when it loads its file, and leaves the server down for good if that fails. So
-// while the resolver fails, the file has the name's last address. That alone needs no reload. If there is no such
-// address, the mark changes when the name resolves.
+// while the resolver fails, the file has the name's last address. That alone needs no reload.
 
 // resolveOnLoad is the option of a server that lets HAProxy start although one name does not resolve.
 const resolveOnLoad = "init-addr last,libc,none"
 
 var serverWithHost = regexp.MustCompile(`(?m)^(\tserver \S+ (\S+):\d+ .*?)` + resolveOnLoad)
-
-// namesWithoutAddress returns the part of the frame that depends on the resolver.
-func (m *Machine) namesWithoutAddress() string {
-	hasAddress := func(host string) bool { return m.Unresolved[host].IsValid() }
-	return strings.Join(slices.DeleteFunc(slices.Sorted(maps.Keys(m.Unresolved)), hasAddress), " ")
-}
 
 // withLastAddresses gives the servers in an HAProxy file the last addresses of their unresolved names.
 func (m *Machine) withLastAddresses(text []byte) []byte {

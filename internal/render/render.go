@@ -48,7 +48,7 @@ type Machine struct {
 	// TLSVersion changes whenever a certificate, key or revocation list of the rendered listeners does.
 	// It is a part of Output.Mark, because the program reads those files only when it is reloaded.
 	TLSVersion string
-	// Unresolved has the host names that do not resolve at the moment, each with its last address if there is one.
+	// Unresolved has the host names that do not resolve at the moment, each with its last address. It omits those that have none.
 	Unresolved map[string]netip.Addr
 }
 

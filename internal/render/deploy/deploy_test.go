@@ -247,8 +247,8 @@ func TestHAProxyFileHasTheLastAddressWhileTheResolverFails(t *testing.T) {
 	}
 	unknown := renderWith(false, errors.New("server failure"))
 	resolved := renderWith(false, nil)
-	if resolved.Mark == unknown.Mark {
-		t.Error("the first address of a name did not change the mark, so HAProxy would keep its server down")
+	if resolved.Mark != unknown.Mark {
+		t.Error("a name without an address changed the mark, so a working HAProxy would be reloaded without that server")
 	}
 	stale := renderWith(true, nil)
 	if !bytes.Contains(stale.Text, []byte("init-addr 192.0.2.1")) || stale.Mark != resolved.Mark {

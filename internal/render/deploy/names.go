@@ -39,9 +39,7 @@ func (t *target) findUnresolved(ctx context.Context) map[string]netip.Addr {
 			addrs, stale, err := t.o.Lookup(ctx, host, lookupTimeout)
 			mu.Lock()
 			defer mu.Unlock()
-			if err != nil {
-				unresolved[host] = netip.Addr{}
-			} else if stale {
+			if err == nil && stale {
 				unresolved[host] = addrs[0]
 			}
 		})
