@@ -210,7 +210,7 @@ func advertised(o *Options, bound net.Addr, log *slog.Logger) (netip.AddrPort, e
 				return at, err
 			}
 			if o.Self.Roles&core.Balancer != 0 { // an agent's address is also that of its nodes
-				ip = avoidFloating(ip, log)
+				ip = avoidFloating(ip, o.Others, log)
 			}
 		}
 		return netip.AddrPortFrom(ip.Unmap(), at.Port()), nil

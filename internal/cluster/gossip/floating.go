@@ -17,13 +17,29 @@ type interfaceAddress struct {
 	usable  bool   // neither temporary, deprecated nor tentative
 }
 
-// avoidFloating returns the address to advertise, given the one from which the system sends.
-func avoidFloating(source netip.Addr, log *slog.Logger) netip.Addr {
+// avoidFloating returns the address to advertise, given the one from which the system sends. others is [Options.Others].
+func avoidFloating(source netip.Addr, others []string, log *slog.Logger) netip.Addr {
 	ip, isGuess := steadyAddress(source, interfaceAddresses())
+	if isChosenByOperator(source, ip, others) {
+		ip = source
+	}
 	if isGuess {
-		log.Warn("this machine has several addresses, and one may be floating; advertising the oldest. Set gossip.advertise to the one that never moves", "address", ip)
+		log.Warn("this machine has several addresses, and the advertised one may be floating. Set gossip.advertise to the one that never moves", "address", ip)
 	}
 	return ip
+}
+
+// isChosenByOperator reports whether the peers know this machine by source rather than by its oldest address. With IPv6,
+// a static address is often newer than an automatic one. With IPv4, the system sends from a later address only to that address itself.
+func isChosenByOperator(source, oldest netip.Addr, others []string) bool {
+	isListed := func(ip netip.Addr) bool {
+		return slices.ContainsFunc(others, func(other string) bool {
+			withPort, _ := netip.ParseAddrPort(other)
+			bare, _ := netip.ParseAddr(other)
+			return withPort.Addr() == ip || bare == ip
+		})
+	}
+	return source.Is6() && isListed(source) && !isListed(oldest)
 }
 
 // steadyAddress returns the oldest address in the subnet and on the interface of ip, because a floating one is added

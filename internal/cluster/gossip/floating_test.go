@@ -2,6 +2,7 @@ package gossip
 
 import (
 	"net/netip"
+	"strings"
 	"testing"
 )
 
@@ -27,6 +28,23 @@ func TestFloatingAddressIsNotAdvertised(t *testing.T) {
 	} {
 		if got, isGuess := steadyAddress(netip.MustParseAddr(c.source), all); got.String() != c.want || isGuess != c.isGuess {
 			t.Errorf("steadyAddress(%s) = %v, %v; want %s, %v", c.source, got, isGuess, c.want, c.isGuess)
+		}
+	}
+}
+
+func TestIPv6AddressInTheJoinListStaysAdvertised(t *testing.T) {
+	for _, c := range []struct {
+		source, oldest, others string
+		want                   bool
+	}{
+		{"fd00::2", "fd00::1", "[fd00::2]:7946 [fd00::3]:7946", true},
+		{"fd00::2", "fd00::1", "fd00::2", true},
+		{"fd00::100", "fd00::1", "[fd00::1]:7946 [fd00::100]:7946", false},
+		{"fd00::100", "fd00::1", "[fd00::3]:7946", false},
+		{"10.1.0.100", "10.1.0.1", "10.1.0.100:7946", false},
+	} {
+		if got := isChosenByOperator(netip.MustParseAddr(c.source), netip.MustParseAddr(c.oldest), strings.Fields(c.others)); got != c.want {
+			t.Errorf("isChosenByOperator(%s, %s, %s) = %v, want %v", c.source, c.oldest, c.others, got, c.want)
 		}
 	}
 }
