@@ -2,6 +2,7 @@ package services
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"roost/internal/core"
@@ -28,6 +29,17 @@ func (s *Services) reportOpenRequests(ctx context.Context, id core.ServiceID, l 
 			s.Client().NoteOpenRequests(ctx, id) // if that fails, the timestamps still apply
 			reported = at
 			quiet = 0
+		}
+	}
+}
+
+// resumeReports continues the reports that have ended with the previous watch, because this process keeps its open requests.
+func (s *Services) resumeReports(ctx context.Context, reports *sync.WaitGroup) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for id, l := range s.locals {
+		if !l.diverted.IsZero() {
+			reports.Go(func() { s.reportOpenRequests(ctx, id, &l.LocalNode) })
 		}
 	}
 }

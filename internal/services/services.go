@@ -454,6 +454,7 @@ func (s *Services) Leave() {
 		s.o.Go("replaced programs", func(ctx context.Context) error {
 			var reports sync.WaitGroup
 			defer reports.Wait()
+			s.resumeReports(ctx, &reports)
 			client.Watch(ctx, func(e protocol.Event) { // if the supervisor exits, the next one stops the programs
 				if e.Service != nil {
 					s.noteDiverted(ctx, &reports, e.Service)
