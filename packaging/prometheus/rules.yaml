@@ -47,6 +47,10 @@ groups:
         expr: |
           sum by (job, pool) (rate(roost_failed_requests_total[5m]))
           / sum by (job, pool) (rate(roost_requests_total[5m])) > 0.05
+          or
+          # The errors of a login service count as failures of its own pool, which no route has.
+          sum by (job, pool) (rate(roost_requests_total{code_class="5xx"}[5m]))
+          / sum by (job, pool) (rate(roost_requests_total[5m])) > 0.05
         for: 10m
         labels: { severity: critical }
         annotations:

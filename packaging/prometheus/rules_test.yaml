@@ -120,6 +120,22 @@ tests:
               summary: "Over 5% of the requests of pool a fail"
               description: "Run 'roost top'. If one node has the errors, drain it. roost_refusals_total shows the reasons for errors that Roost generates."
 
+  - name: the visitors of a pool get the errors of their login service
+    interval: 1m
+    input_series:
+      - { series: 'roost_requests_total{pool="app",code_class="2xx"}', values: 0+900x30 }
+      - { series: 'roost_requests_total{pool="app",code_class="5xx"}', values: 0+100x30 }
+      - { series: 'roost_failed_requests_total{pool="app"}', values: 0x30 }
+      - { series: 'roost_failed_requests_total{pool="login"}', values: 0+100x30 }
+    alert_rule_test:
+      - alertname: RoostErrors
+        eval_time: 20m
+        exp_alerts:
+          - exp_labels: { severity: critical, pool: app }
+            exp_annotations:
+              summary: "Over 5% of the requests of pool app fail"
+              description: "Run 'roost top'. If one node has the errors, drain it. roost_refusals_total shows the reasons for errors that Roost generates."
+
   - name: a certificate has 14 days and 2 hours at first
     interval: 1m
     input_series:

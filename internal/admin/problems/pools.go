@@ -187,6 +187,17 @@ func canServe(p *core.PoolStatus) bool {
 	})
 }
 
+// outageCode returns the code that the pool's outage has without a fallback. failed is the last node that failed, or nil.
+func outageCode(p *core.PoolStatus, failed *core.NodeStatus) string {
+	switch {
+	case failed != nil:
+		return "no_healthy_node"
+	case len(p.NotReady) > 0 || len(p.Nodes) == 0:
+		return "pool_empty"
+	}
+	return "all_nodes_drained"
+}
+
 // outage reports a pool in which no node can serve, and returns whether p is one.
 func (f *finder) outage(p *core.PoolStatus) bool {
 	var failed *core.NodeStatus // the last node that failed
@@ -213,7 +224,7 @@ func (f *finder) outage(p *core.PoolStatus) bool {
 	}
 	switch {
 	case FallbackServes(f.status, p):
-		f.warnf("no_healthy_node", subject, "Pool %s has no healthy node, so its fallback %s takes over", p.ID, p.Fallback).
+		f.warnf(outageCode(p, failed), subject, "Pool %s has no healthy node, so its fallback %s takes over", p.ID, p.Fallback).
 			fix("Start or undrain its nodes. 'roost nodes%s' shows why they are out.", flag)
 	case failed == nil && len(p.NotReady) > 0:
 		f.errorf("pool_empty", subject, "Pool %s has no ready node, so its clients are refused: %s", p.ID, whyNotReady(&p.NotReady[0])).
@@ -319,7 +330,7 @@ func (f *finder) awaitedNodes(p *core.PoolStatus, loads map[core.NodeID]core.Nod
 		if load := loads[n.ID]; load.Unhealthy == core.UnhealthyInGrace && load.Groups > 0 {
 			f.warnf("groups_waiting", poolSubject(p.ID, n.ID), "In pool %s, %s, and its %s for it until moves.grace is over", p.ID, whyNotReady(n),
 				human.Plural(load.Groups, "group waits", "groups wait")).since(n.Since).
-				fix("If it will not return, move them now with 'roost nodes down%s %s'.", PoolFlag(f.status, p.ID), n.ID)
+				fix("If it will not return, move them now with 'roost nodes down%s %s'. Undrain that name before you use it again.", PoolFlag(f.status, p.ID), n.ID)
 		}
 	}
 }

@@ -365,6 +365,16 @@ func TestPoolWhoseFallbackServesIsOnlyAWarning(t *testing.T) {
 	}
 }
 
+func TestEmptyPoolKeepsItsCodeWhileItsFallbackServes(t *testing.T) {
+	s := healthy()
+	s.Pools = append(s.Pools[:1], core.PoolStatus{ID: "spare", Nodes: []core.NodeStatus{node("s1", core.Healthy)}})
+	s.Pools[0].Nodes = nil
+	s.Pools[0].Fallback = "spare"
+	if got := summary(problems.Find(s, &problems.Traffic{}, testTime())); !strings.HasPrefix(got, "warn pool_empty") {
+		t.Errorf("problems = %q, want the warning pool_empty", got)
+	}
+}
+
 func TestRisksOfAPair(t *testing.T) {
 	voter := func(id core.MemberID, heard bool) core.MemberStatus {
 		return core.MemberStatus{ID: id, Roles: core.Balancer.String(), Voter: true, Heard: heard, BreaksTie: id == "lb1"}
