@@ -74,6 +74,7 @@ type clusterState struct {
 
 	credit   credit                // see pair.go
 	listedAt map[nodeKey]mono.Time // in a pair, when this balancer last listed each of its recent nodes
+	editedAt map[nodeKey]mono.Time // likewise, when a reload changed or removed it
 
 	seat      Seat
 	savedSeat Seat // last Seat passed to SeatChanged

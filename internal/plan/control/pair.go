@@ -14,7 +14,7 @@ import (
 //  1. Both keep their votes until one leaves or is forgotten, or a third balancer joins. One that lends its vote at a
 //     shutdown becomes the second voter, so that the other breaks ties from then on.
 //  2. Neither raises the term, and each decides by itself while they are apart.
-//  3. Meanwhile, each adds its time of service to the sequence number. The tables that clients have used for longer
+//  3. Meanwhile, each adds its time of service to the sequence number. The tables that clients have used more
 //     therefore prevail when the two meet, whoever has restarted in between.
 //
 // With strict owners, only the first rule applies: the voter that breaks ties serves those keys, so its tables must prevail.
@@ -24,6 +24,9 @@ const (
 	// servedSecond is the credit for a second in which clients got data from a node. Any other second counts as 1, which
 	// decides if no traffic passes through Roost.
 	servedSecond = 1000
+	// Such a second counts once for each request and open connection, up to maxUses. A standby that serves only a monitor thus
+	// earns less than its partner, and a short burst of clients does not outweigh a long service.
+	maxUses = 10
 	// The credit goes into a manifest whenever it has grown by one part in creditParts.
 	creditParts = 4
 )
@@ -31,6 +34,7 @@ const (
 // credit is what a balancer has earned under rule 3 since it lost its partner.
 type credit struct {
 	countedAt        mono.Time
+	requests         uint64 // of all nodes, at countedAt
 	earned, recorded uint64
 }
 
@@ -86,15 +90,19 @@ func (w *World) earnCredit(now mono.Time) {
 		return
 	case c.credit.countedAt == 0:
 		c.credit.countedAt = now
+		c.credit.requests, _ = w.countUses()
 	}
 	seconds := now.Sub(c.credit.countedAt) / time.Second
 	if seconds == 0 {
 		return
 	}
 	c.credit.earned += uint64(seconds)
+	requests, conns := w.countUses()
 	if w.hasServedSince(c.credit.countedAt) {
-		c.credit.earned += servedSecond - 1
+		uses := conns + requests - min(c.credit.requests, requests) // the sum falls when a node leaves
+		c.credit.earned += servedSecond*min(max(uses, 1), maxUses) - 1
 	}
+	c.credit.requests = requests
 	c.credit.countedAt = now
 	if c.credit.isDue() && c.leads(now) {
 		w.rebuildWithSameInputs(now)
@@ -119,4 +127,15 @@ func (w *World) hasServedSince(t mono.Time) bool {
 	return slices.ContainsFunc(w.pools, func(p *pool) bool {
 		return slices.ContainsFunc(p.nodes, func(n *node) bool { return n.live.LastData.Load() >= t })
 	})
+}
+
+// countUses returns the requests so far, and the open long connections, of all nodes.
+func (w *World) countUses() (requests, conns uint64) {
+	for _, p := range w.pools {
+		for _, n := range p.nodes {
+			requests += n.live.Requests.Load()
+			conns += uint64(max(n.live.Conns.Load(), 0))
+		}
+	}
+	return requests, conns
 }

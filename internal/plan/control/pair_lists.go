@@ -11,7 +11,8 @@ import (
 
 // A node stays in a table while any voter lists it. In a pair, an absent balancer's file would then overrule the only one
 // that an operator can still edit. So the absent one cedes the nodes that this balancer lists too, or still listed
-// when the partner failed. Those that only it lists stay for voterSilence, as in any cluster.
+// when the partner failed. Those that only it lists stay for voterSilence, as in any cluster. So do its own settings
+// for a node, such as a drain, until an operator edits that node here.
 
 // unnoticedFailure is more than the time that it takes to find a balancer unreachable.
 const unnoticedFailure = 10 * time.Second
@@ -27,16 +28,16 @@ func (c *clusterState) isAbsentPartner(id core.MemberID) bool {
 	return c.hasTwoVoters() && c.isVoter(id) && !c.isReachable(id)
 }
 
-// updateCeded must be called before the configuration or the listings change.
-func (w *World) updateCeded(now mono.Time) {
+// updateCeded must be called before the configuration or the listings change. next is the coming configuration.
+func (w *World) updateCeded(now mono.Time, next *core.Config) {
 	c := &w.cluster
-	w.noteOwnNodes(now)
+	w.noteOwnNodes(now, next)
 	for _, id := range votersAndRetired(c.manifest) {
 		p := c.peers[id]
 		switch {
 		case p == nil || w.cfg == nil:
 		case c.isAbsentPartner(id):
-			p.ceded.add(c.listedAt)
+			p.ceded.add(c.listedAt, w.ownSettingsOf(p))
 			p.ceded.all = p.ceded.all || c.hasExpired(now, id)
 		case !p.reachable || p.ceded.nodes == nil:
 		case now.Sub(p.since) < syncTimeout: // it may be about to send new lists
@@ -47,17 +48,29 @@ func (w *World) updateCeded(now mono.Time) {
 	}
 }
 
-// noteOwnNodes updates clusterState.listedAt.
-func (w *World) noteOwnNodes(now mono.Time) {
+// noteOwnNodes updates clusterState.listedAt and editedAt.
+func (w *World) noteOwnNodes(now mono.Time, next *core.Config) {
 	c := &w.cluster
 	if w.cfg == nil || !c.hasTwoVoters() {
 		c.listedAt = nil
+		c.editedAt = nil
 		return
 	}
 	if c.listedAt == nil {
 		c.listedAt = map[nodeKey]mono.Time{}
+		c.editedAt = map[nodeKey]mono.Time{}
 	}
-	maps.DeleteFunc(c.listedAt, func(_ nodeKey, at mono.Time) bool { return now.Sub(at) > unnoticedFailure })
+	isOld := func(_ nodeKey, at mono.Time) bool { return now.Sub(at) > unnoticedFailure }
+	maps.DeleteFunc(c.listedAt, isOld)
+	maps.DeleteFunc(c.editedAt, isOld)
+	if next != w.cfg {
+		coming := entriesOf(next.Pools)
+		for key, e := range entriesOf(w.cfg.Pools) {
+			if coming[key] != e {
+				c.editedAt[key] = now
+			}
+		}
+	}
 	note := func(pool core.PoolID, nodes []core.Node) {
 		for i := range nodes {
 			c.listedAt[nodeKey{pool, nodes[i].ID}] = now
@@ -71,7 +84,45 @@ func (w *World) noteOwnNodes(now mono.Time) {
 	}
 }
 
-func (d *ceded) add(listed map[nodeKey]mono.Time) {
+// fileEntry is the part of a node's entry in a file that decides which keys it gets.
+type fileEntry struct {
+	addr   string
+	weight uint32
+	state  core.AdminState
+}
+
+func entryOf(n *core.Node) fileEntry { return fileEntry{n.Addr, n.Weight, core.AdminStateOf(n.Holds)} }
+
+func entriesOf(pools []core.Pool) map[nodeKey]fileEntry {
+	entries := map[nodeKey]fileEntry{}
+	for i := range pools {
+		for _, n := range pools[i].Intent.Nodes {
+			entries[nodeKey{pools[i].ID, n.ID}] = entryOf(&n)
+		}
+	}
+	return entries
+}
+
+// ownSettingsOf returns the nodes that are in both files with different entries, apart from those just edited here.
+func (w *World) ownSettingsOf(partner *peer) map[nodeKey]bool {
+	if partner.lists == nil || partner.ceded.all {
+		return nil
+	}
+	differ := map[nodeKey]bool{}
+	own := entriesOf(w.cfg.Pools)
+	for _, pool := range partner.lists.Pools {
+		for _, n := range pool.Intent.Nodes {
+			key := nodeKey{pool.ID, n.ID}
+			_, wasEdited := w.cluster.editedAt[key]
+			if mine, ok := own[key]; ok && mine != entryOf(&n) && !wasEdited {
+				differ[key] = true
+			}
+		}
+	}
+	return differ
+}
+
+func (d *ceded) add(listed map[nodeKey]mono.Time, except map[nodeKey]bool) {
 	if d.nodes == nil {
 		d.nodes = map[nodeKey]bool{}
 	}
@@ -79,7 +130,9 @@ func (d *ceded) add(listed map[nodeKey]mono.Time) {
 		return
 	}
 	for key := range listed {
-		d.nodes[key] = true
+		if !except[key] {
+			d.nodes[key] = true
+		}
 	}
 }
 

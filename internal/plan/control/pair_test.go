@@ -43,6 +43,37 @@ func TestReloadBeforeThePartnersFailureIsNoticedTakesEffect(t *testing.T) {
 	}
 }
 
+func TestAbsentPartnersDrainAppliesUntilTheNodeIsEditedHere(t *testing.T) {
+	s := joined(t, savedBy("me", "me p"), cacheConfig("ab"), "p")
+	lists := listsWith("ab")
+	lists.Pools[0].Intent.Nodes[1].Holds = []core.Hold{{Kind: core.Draining, Cause: core.CauseConfiguration}}
+	s.from("p", lists)
+	s.run(time.Minute)
+	s.want("b drains while both run", s.node("b").Draining, true)
+	s.reach("")
+	s.run(time.Minute)
+	s.do(Configured{cacheConfig("abc")})
+	s.want("b drains after another node was added", s.node("b").Draining, true)
+	s.do(Configured{cacheConfig("abc", func(p *core.Pool) { p.Intent.Nodes[1].Weight = 2000 })})
+	s.want("b drains after its own edit", s.node("b").Draining, false)
+}
+
+func TestClientsEarnMoreCreditThanAMonitor(t *testing.T) {
+	creditAt := func(rate uint64) uint64 {
+		s := joined(t, savedBy("me", "p me"), cacheConfig("a"), "")
+		for range 30 {
+			s.node("a").Live.Requests.Add(rate)
+			s.node("a").Live.NoteData(s.now)
+			s.run(time.Second)
+		}
+		return s.disk.manifest.Epoch.Seq
+	}
+	monitor := creditAt(1)
+	if clients, burst := creditAt(3), creditAt(1000); clients < 2*monitor || burst > 2*maxUses*monitor {
+		t.Errorf("credit for 1, 3 and 1,000 requests a second = %d, %d and %d; want it to grow at first, and then to be limited", monitor, clients, burst)
+	}
+}
+
 func TestFirstOfTwoVotersHandsOverTheTieAtItsShutdown(t *testing.T) {
 	s := joined(t, savedBy("me", "p me"), cacheConfig("a", withStrictOwners), "p")
 	s.report("p", "draining lends-to=me")

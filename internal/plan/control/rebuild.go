@@ -155,7 +155,7 @@ func (w *World) rebuildWithSameInputs(now mono.Time) {
 func (w *World) rebuild(now mono.Time, cfg *core.Config, e *core.Edits, listings []core.Listing) error {
 	w.cluster.trackVoters(now)
 	w.noteInterim(now)
-	w.updateCeded(now)
+	w.updateCeded(now, cfg)
 	all, sources := w.cluster.addPeerLists(cfg, listings)
 	own := w.findOwnListeners(cfg, sources)
 	sources, leftOut := w.cluster.withoutListeners(all, sources, own)
