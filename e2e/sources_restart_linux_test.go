@@ -45,7 +45,6 @@ func TestNodeKeepsItsKeysThroughARestartWhateverItsSource(t *testing.T) {
 	for name, open := range map[string]func(*testing.T) stableSource{
 		"file":       stableFile,
 		"agent":      stableAgents,
-		"dns":        func(t *testing.T) stableSource { return stableList(newDnsmasq(t, "dns:api.test:80")) },
 		"srv":        func(t *testing.T) stableSource { return stableList(newDnsmasq(t, "srv:_http._tcp.api.test")) },
 		"docker":     func(t *testing.T) stableSource { return stableList(newPodmanRegistry(t)) },
 		"consul":     stableConsul,
@@ -177,7 +176,7 @@ func stableAgents(t *testing.T) stableSource {
 			return
 		}
 		for i, pool := range slices.Sorted(maps.Keys(restartedPools())) {
-			agents[ip] = append(agents[ip], start(t, r.host.command(roostBinary(t), "agent", "--pool", pool, "--nodes", ip+":80", "--drain", "500ms",
+			agents[ip] = append(agents[ip], start(t, r.host.command(roostBinary(t), "agent", "--pool", pool, "--nodes", "n"+ip+"="+ip+":80", "--drain", "500ms",
 				"--member", pool+"-"+ip, "--gossip", fmt.Sprintf("%s:%d", ip, 7950+i), "--join", "10.78.0.1:7946", "--gossip-key", key)))
 		}
 	}
@@ -194,15 +193,12 @@ func stableList(r *nodeRegistry) stableSource {
 	}}
 }
 
+// stableConsul keeps a node registered through its restart, because Consul's nodes have only addresses.
 func stableConsul(t *testing.T) stableSource {
 	list := stableList(newConsul(t))
 	return stableSource{nodeRegistry: list.nodeRegistry, set: func(ip, state string) {
 		status := "critical"
-		switch state {
-		case podGone:
-			list.call(t, "PUT", "/v1/agent/service/deregister/"+ip, "")
-			return
-		case podReady:
+		if state == podReady {
 			status = "passing"
 		}
 		list.call(t, "PUT", "/v1/agent/service/register", fmt.Sprintf(`{"Name":"api","ID":%q,"Address":%[1]q,"Port":80,"Check":{"TTL":"1h"}}`, ip))

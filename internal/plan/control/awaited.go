@@ -81,18 +81,20 @@ func (w *World) isWorthAwaiting(now mono.Time, p *pool, n *node, t *core.Table) 
 	return n.wait != givenUp && !listedByPeer && w.mayHaveGroups(now, p, n, t)
 }
 
-// mayReturn reports whether a source of the pool could list a node again under its ID. A node that an operator has
-// removed does not return. n may be nil.
+// mayReturn reports whether a source of the pool could list a node again under its name. A node that an operator has
+// removed does not return. Nor need one that has only an address, because each rollout may bring new ones. n may be nil.
 func mayReturn(conf *core.Pool, id core.NodeID, n *node) bool {
+	if _, err := netip.ParseAddrPort(string(id)); err == nil {
+		return false
+	}
 	cameFrom := func(source string) bool { return slices.Contains(n.sources, source) }
 	if n == nil || len(n.sources) == 0 { // it left before this process began
 		hasOnlyAgents := len(conf.Intent.Nodes)+len(conf.Sources) == 0 && conf.Service == ""
 		cameFrom = func(source string) bool { return source != "agent" || hasOnlyAgents }
 	}
-	_, err := netip.ParseAddrPort(string(id))
-	hasName := err != nil
 	return cameFrom("agent") || slices.ContainsFunc(conf.Sources, func(s core.NodeSource) bool {
-		return cameFrom(s.String()) && (hasName || !sourcekind.ReusesAddresses(s.Scheme))
+		kind, _ := sourcekind.Lookup(s.Scheme)
+		return kind.GivesNames && cameFrom(s.String())
 	})
 }
 

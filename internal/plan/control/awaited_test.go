@@ -15,6 +15,7 @@ func fromPods(p *core.Pool) { p.Sources = []core.NodeSource{{Scheme: "kubernetes
 func withTenants(p *core.Pool) {
 	withGrace(p)
 	p.Settings.Moves.WhenIdle = true
+	p.Settings.Moves.Remember = 8760 * time.Hour
 }
 
 // pods returns a listing with a node for each letter. Those that are stopping terminate, and no longer serve.
@@ -44,7 +45,7 @@ func onPods(t *testing.T, changes ...poolChange) (s *stage, owners func() []core
 func TestWhichGroupsWaitForANodeThatIsNotOffered(t *testing.T) {
 	meetings := func(p *core.Pool) {
 		withTenants(p)
-		p.Settings.Moves.Remember = core.IdleRemember
+		p.Settings.Moves.Remember = 10 * time.Minute
 	}
 	for name, c := range map[string]struct {
 		pool     poolChange
@@ -113,6 +114,7 @@ func TestOperatorEndsTheWaitForANodeThatIsGone(t *testing.T) {
 
 func TestTenantsDoNotWaitForANodeThatCannotReturn(t *testing.T) {
 	conf := &roomsConfig("f", withTenants, fromPods).Pools[0]
+	conf.Sources = append(conf.Sources, core.NodeSource{Scheme: "consul", Name: "app"})
 	for _, c := range []struct {
 		id     core.NodeID
 		source string
@@ -121,12 +123,36 @@ func TestTenantsDoNotWaitForANodeThatCannotReturn(t *testing.T) {
 		{"app-0", "kubernetes:app", true},
 		{"app-0", "agent", true},
 		{"10.0.0.1:80", "kubernetes:app", false},
+		{"10.0.0.1:80", "consul:app", false},
+		{"10.0.0.1:80", "agent", false},
 		{"app-0", "kubernetes:removed", false},
 		{"app-0", "file", false},
 		{"app-0", "api", false},
 	} {
 		if got := mayReturn(conf, c.id, &node{sources: []string{c.source}}); got != c.want {
 			t.Errorf("mayReturn(%s from %s) = %t, want %t", c.id, c.source, got, c.want)
+		}
+	}
+}
+
+func TestNodeThatHasLeftTheFileBeforeARestartIsNotAwaited(t *testing.T) {
+	conf := &roomsConfig("", withTenants).Pools[0]
+	conf.Sources = []core.NodeSource{{Scheme: "consul", Name: "app"}, {Scheme: "dns", Name: "app.test"}}
+	if mayReturn(conf, "n1", nil) {
+		t.Error("mayReturn(n1) = true, want false, because no source gives names")
+	}
+}
+
+func TestGroupsOfARemovedNodeDoNotWaitForOneThatIsNotReady(t *testing.T) {
+	s, owners := onPods(t, withGrace)
+	began := owners()
+	s.do(pods("bc", "a", ""))
+	s.run(2 * time.Second)
+	s.do(pods("c", "a", ""))
+	s.run(2 * time.Second)
+	for i, owner := range owners() {
+		if (owner == "a") != (began[i] == "a") {
+			t.Errorf("group %d has moved from %s to %s", i, began[i], owner)
 		}
 	}
 }

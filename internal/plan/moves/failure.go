@@ -34,7 +34,11 @@ func (p *Planner) Keep(next *core.Table) Step {
 	halvings := next.SlotBits - t.SlotBits
 	p.eachOccupied(dead, func(u *unit, n *node) {
 		mayLoseThemToo := next == t && n.Absent
-		if mayLoseThemToo || !next.Roster[n.ref].IsOpen() {
+		if mayLoseThemToo {
+			return
+		}
+		if !next.Roster[n.ref].IsOpen() {
+			p.avoidAbsentHeir(next, u, step)
 			return
 		}
 		if u.key != 0 {
@@ -50,4 +54,21 @@ func (p *Planner) Keep(next *core.Table) Step {
 		}
 	})
 	return step
+}
+
+// avoidAbsentHeir gives a slot whose node has left to one that can serve it at once. An absent node has no state of its groups.
+func (p *Planner) avoidAbsentHeir(next *core.Table, u *unit, step Step) {
+	if u.key != 0 || next == p.pool.Table {
+		return
+	}
+	isKnown := func(ref core.NodeRef) bool { return int(ref) < len(p.nodes) }
+	canServe := func(ref core.NodeRef) bool { return isKnown(ref) && p.nodes[ref].receives() }
+	halvings := next.SlotBits - p.pool.Table.SlotBits
+	for slot := u.slot << halvings; slot < (u.slot+1)<<halvings; slot++ {
+		row := next.Row(slot)
+		heirIsAbsent := isKnown(row[0]) && p.nodes[row[0]].Absent
+		if i := slices.IndexFunc(row[:], canServe); heirIsAbsent && i >= 0 {
+			step.Slots[slot] = row[i]
+		}
+	}
 }
