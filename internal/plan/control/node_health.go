@@ -143,12 +143,12 @@ func (h *nodeHealth) adoptTrouble(trouble *core.Trouble, before *health.Node) {
 
 // advance runs the node's timers, and reports whether its health has changed. An ejection for bad responses ends early
 // if the pool needs the node.
-func (h *nodeHealth) advance(now mono.Time, settings *core.HealthSettings, isNeeded, inPanic bool) (changed bool) {
+func (h *nodeHealth) advance(now mono.Time, settings *core.HealthSettings, isNeeded, isLastResort bool) (changed bool) {
 	if h.isEjectedForResponses() && isNeeded {
 		h.health.Readmit(settings, now)
 	}
-	if h.isEjectedForResponses() && inPanic && now.Sub(h.health.Since) >= settings.Eject {
-		h.health.ExpireEjection(now) // a longer backoff protects nobody while no node is in service
+	if h.isEjectedForResponses() && isLastResort && now.Sub(h.health.Since) >= settings.Eject {
+		h.health.ExpireEjection(now) // a longer backoff protects nobody while nothing else can serve
 	}
 	return h.health.Tick(settings, now)
 }

@@ -132,10 +132,20 @@ func (p *pool) fitness(now mono.Time, n *node) outage.Fitness {
 		return outage.Down
 	case works && !n.dead:
 		return outage.InService
-	case p.isBarred(n), !p.hasOwners() && n.outage.RejectsRequests():
-		return outage.Down // a session would gain nothing there
+	case p.isBarred(n) || !p.servesDespiteFailure(n):
+		return outage.Down // a session or room would gain nothing there
 	}
 	return p.failingFitness(n)
+}
+
+// servesDespiteFailure reports whether a node that is not in service still serves its clients.
+func (p *pool) servesDespiteFailure(n *node) bool {
+	if p.hasOwners() {
+		return n.rooms == outage.RoomsServed
+	}
+	missedSince := n.outage.MissesChecksSince()
+	hangs := missedSince != 0 && n.live.LastData.Load() < missedSince
+	return !hangs && !n.outage.RejectsRequests()
 }
 
 // failingFitness returns the fitness that n has if it is not in service.

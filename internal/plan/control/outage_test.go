@@ -256,6 +256,7 @@ func TestStateLeavesADeadMachineForANodeThatIsTooSlowForItsChecks(t *testing.T) 
 		for range seconds {
 			s.deliverCheck("a", checkTimesOut)
 			s.deliverCheck("b", tooSlow)
+			s.node("b").Live.NoteData(s.now)
 			s.run(time.Second)
 		}
 	}
@@ -268,9 +269,39 @@ func TestStateLeavesADeadMachineForANodeThatIsTooSlowForItsChecks(t *testing.T) 
 
 	s = standalone(t, roomsConfig("ab", withGrace, withDefaultTimes))
 	s.openRooms()
-	play(s, 40)
+	s.node("b").Live.Conns.Add(1)
+	play(s, 60)
 	s.want("a has lost its rooms, and does not stand in", s.node("a").StaysDown, true)
 	s.want("the same for b", s.node("b").StaysDown, false)
+}
+
+func TestStateDoesNotMoveToANodeThatServesNobody(t *testing.T) {
+	hangs := core.ProbeResult{Connected: true, Reason: "timeout"}
+	fails := core.ProbeResult{Connected: true, Refused: true, Reason: "status 503"}
+	play := func(s *stage, a, b core.ProbeResult) {
+		for range 60 {
+			s.deliverCheck("a", a)
+			s.deliverCheck("b", b)
+			s.run(time.Second)
+		}
+	}
+	s := standalone(t, cacheConfig("ab", withSessions, withDefaultTimes))
+	play(s, checkTimesOut, hangs)
+	s.want("a silent node keeps its sessions beside a hung one", s.node("a").KeepsSessions, true)
+
+	for name, checks := range map[string][2]core.ProbeResult{
+		"silent beside hung":    {checkTimesOut, hangs},
+		"silent beside failing": {checkTimesOut, fails},
+		"hung beside failing":   {hangs, fails},
+	} {
+		s, owners := onPods(t, withTenants, withDefaultTimes)
+		s.do(pods("ab", "", ""))
+		s.run(time.Minute) // c leaves
+		began := owners()
+		play(s, checks[0], checks[1])
+		play(s, core.ProbeResult{OK: true}, core.ProbeResult{OK: true})
+		s.want(name+": owners of the tenants", owners(), began)
+	}
 }
 
 func TestSessionsLeaveAFlappingNodeButNotAFlappingNetwork(t *testing.T) {

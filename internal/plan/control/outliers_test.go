@@ -200,33 +200,42 @@ func TestOverloadRecallsAnEjectedNodeOnlyWithoutAHardLimit(t *testing.T) {
 	}
 }
 
-func TestEjectionForFailedConnectionsDoesNotGrow(t *testing.T) {
-	s := standalone(t, cacheConfig("ab", withDefaultTimes, func(p *core.Pool) {
-		p.Health.Kind = core.HealthNone
-		p.Health.Eject = 10 * time.Second
-	}))
-	for range 4 {
-		s.node("a").Live.ConnectFail.Add(1)
-		s.run(9 * time.Second)
-		s.want("TakesKeys after 9 s", s.node("a").TakesKeys, false)
-		s.run(2 * time.Second)
-		s.want("TakesKeys after 11 s", s.node("a").TakesKeys, true)
+func TestEjectionForFailedConnectionsGrowsOnlyWithoutRetries(t *testing.T) {
+	for _, retries := range []bool{true, false} {
+		s := standalone(t, cacheConfig("ab", withDefaultTimes, func(p *core.Pool) {
+			p.Health.Kind = core.HealthNone
+			p.Health.Eject = 10 * time.Second
+			p.Settings.MaxTries = 1
+			if retries {
+				p.Settings.MaxTries = 3
+			}
+		}))
+		for round := range 2 {
+			s.node("a").Live.ConnectFail.Add(1)
+			s.run(9 * time.Second)
+			s.want("TakesKeys after 9 s", s.node("a").TakesKeys, false)
+			s.run(2 * time.Second)
+			s.want("TakesKeys after 11 s", s.node("a").TakesKeys, retries || round == 0)
+		}
 	}
 }
 
-func TestLongEjectionEndsWhenNoNodeIsLeft(t *testing.T) {
-	s := standalone(t, cacheConfig("ab", withDefaultTimes, func(p *core.Pool) {
-		p.Health.Kind = core.HealthNone
-		p.Health.Burst = 5
-		p.Health.Eject = 10 * time.Second
-	}))
-	for range 2 {
-		s.respond("b", core.Succeeded)
-		s.respond("a", core.Failed)
-		s.run(12 * time.Second)
+func TestLongEjectionEndsWhenNothingElseCanServe(t *testing.T) {
+	for _, fallback := range []core.PoolID{"", "spare"} {
+		s := standalone(t, cacheConfig("ab", withDefaultTimes, func(p *core.Pool) {
+			p.Settings.Fallback = fallback
+			p.Health.Kind = core.HealthNone
+			p.Health.Burst = 5
+			p.Health.Eject = 10 * time.Second
+		}))
+		for range 2 {
+			s.respond("b", core.Succeeded)
+			s.respond("a", core.Failed)
+			s.run(12 * time.Second)
+		}
+		s.want("health after 12 s of a second ejection", s.node("a").Health, core.Unhealthy)
+		s.refuseRequest("b")
+		s.run(time.Second)
+		s.want("TakesKeys once the other node has failed", s.node("a").TakesKeys, fallback == "")
 	}
-	s.want("health after 12 s of a second ejection", s.node("a").Health, core.Unhealthy)
-	s.refuseRequest("b")
-	s.run(time.Second)
-	s.want("TakesKeys once the other node has failed", s.node("a").TakesKeys, true)
 }
