@@ -253,3 +253,13 @@ func TestKeyThatHasOutgrownItsRowWaitsForNoHome(t *testing.T) {
 		t.Errorf("homes = %v with the load %+v, want none", got.All(), p.Live.Keys.Get(tag))
 	}
 }
+
+func TestHeadStartDoesNotGrowWithALongQueueTimeout(t *testing.T) {
+	for timeout, want := range map[time.Duration]time.Duration{time.Second: 500 * ms, 5 * time.Second: 2500 * ms, time.Minute: 2500 * ms} {
+		p := pool()
+		p.Settings.QueueTimeout = timeout
+		if got := admit.HeadStart(p); got != want {
+			t.Errorf("HeadStart with a timeout of %v = %v, want %v", timeout, got, want)
+		}
+	}
+}

@@ -2,6 +2,7 @@ package pick_test
 
 import (
 	"testing"
+	"time"
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
@@ -80,4 +81,23 @@ func TestSentRequestDialsAnewIfNoOtherTestsItsSilentNode(t *testing.T) {
 	if pick.HasAlternative(p, &a, k, true, replays[get], r, 1, later) {
 		t.Error("HasAlternative() = true although no node could take the session")
 	}
+}
+
+func TestSessionTriesAnotherNodeBeforeItsWaitInAnOutageEnds(t *testing.T) {
+	const own, other = 0, 1
+	p, _ := sessionPool(t, core.NewKeysAuto, equal(2)...)
+	p.RecentlyUp = true
+	p.Settings.QueueLen = 10
+	p.Settings.QueueTimeout = 5 * time.Second
+	p.Settings.MaxTries = 3
+	kill(p, own, other)
+	p.Seal()
+	k := cookieOf(p, own, 1)
+	r := &pick.Request{}
+	a := begin(t, p, k, r, own, core.WhyPanic)
+	pick.Finish(p, &a, &core.Outcome{Stage: core.StageConnect, Fault: core.FaultRefused}, replays[post], r, now)
+	r.QueuedAt = now - mono.Time(3*time.Second)
+	refused(t, p, k, r, core.RefusedEmpty)
+	r.QueuedAt = now - mono.Time(4*time.Second)
+	begin(t, p, k, r, other, core.WhyPanic)
 }
