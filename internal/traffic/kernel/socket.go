@@ -17,12 +17,18 @@ import (
 // instead, and is closed after 45 s.
 const keepIdle, sharedProbes = 15, 2
 
+// nodeProbeInterval is the interval between unanswered probes of a node, in seconds. It takes nine lost probes
+// to find that machine dead, which lost packets hardly cause.
+const nodeProbeInterval = 3
+
 // SetTCPOptions enables TCP_NODELAY and keep-alive. It has no effect on a Unix socket.
-func SetTCPOptions(fd int) {
+func SetTCPOptions(fd int) { setTCPOptions(fd, keepIdle) }
+
+func setTCPOptions(fd int, probeInterval int32) {
 	setsockopt(fd, unix.IPPROTO_TCP, unix.TCP_NODELAY, 1)
 	setsockopt(fd, unix.SOL_SOCKET, unix.SO_KEEPALIVE, 1)
 	setsockopt(fd, unix.IPPROTO_TCP, tcpKeepIdle, keepIdle)
-	setsockopt(fd, unix.IPPROTO_TCP, tcpKeepInterval, keepIdle)
+	setsockopt(fd, unix.IPPROTO_TCP, tcpKeepInterval, probeInterval)
 }
 
 // socketOptions implements the kernel methods that are the same on all systems.
@@ -43,7 +49,7 @@ func (socketOptions) SetKeepAlive(fd int32, idle time.Duration) {
 }
 
 func (socketOptions) Silence(fd int32) time.Duration {
-	return ack.Silence(int(fd), keepIdle*time.Second)
+	return ack.Silence(int(fd), keepIdle*time.Second, nodeProbeInterval*time.Second)
 }
 
 func (socketOptions) LimitUnsent(fd int32, bytes int) {
@@ -66,9 +72,11 @@ func (to *Target) setOptions(fd int) {
 	if to.Small {
 		startSmall(int32(fd))
 	}
-	SetTCPOptions(fd)
 	if to.Shared {
+		SetTCPOptions(fd)
 		SetSharedOptions(fd)
+	} else {
+		setTCPOptions(fd, nodeProbeInterval)
 	}
 }
 

@@ -12,7 +12,7 @@ import (
 // needs no check and no verdict, so it also covers a node that was removed, has another address now, or keeps its keys.
 
 const (
-	// maxSilence is how long a connection may go unacknowledged. Because the kernel's attempts are far apart
+	// maxSilence is how long a connection may go unacknowledged. Because the kernel's retransmissions of data are far apart
 	// by then, an outage of half that time can suffice.
 	maxSilence = 25 * time.Second
 	// lostSilence replaces maxSilence for a request whose node has lost its connections.
