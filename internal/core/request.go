@@ -113,6 +113,7 @@ type Record struct {
 	ClosedBy   Closer // set for long connections
 	CallFailed bool   // gRPC's status blames the server
 	GaveUp     GaveUp
+	BodyMillis uint32 // from Start until the body was buffered; 0 without PoolSettings.BufferBody
 	User       string // the name that basic auth has verified, or ""
 	Reason     string // code of a local reply; "" if the node responded
 	Cause      string // description of the error for operators; "" if there was none

@@ -3,6 +3,7 @@ package proxy
 import (
 	"errors"
 	"net/netip"
+	"time"
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
@@ -94,6 +95,11 @@ func (x *attempts) begin(scratch []byte, s *core.Snapshot, p *Peer, start mono.T
 	x.Record.Listener = p.Listener
 	x.Record.Client = p.Addr
 	x.Record.ClientPort = p.Port
+}
+
+// Waited returns the age of the request, without the time in which its body was buffered.
+func (x *attempts) Waited(now mono.Time) time.Duration {
+	return now.Sub(x.Record.Start) - time.Duration(x.Record.BodyMillis)*time.Millisecond
 }
 
 // unixSeconds returns the time of day, for the expiry of tokens.

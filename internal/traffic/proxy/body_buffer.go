@@ -1,5 +1,7 @@
 package proxy
 
+import "roost/internal/core/mono"
+
 // With the pool's BufferBody, a request gets its node only once its body has arrived. The engine holds the body as it does
 // for a key (body_key.go). A body that turns out to be too large is forwarded as far as it was read, and then streamed.
 
@@ -13,7 +15,7 @@ func (x *Exchange) awaitsWholeBody() bool {
 }
 
 // bufferBody is the result of a request that has its key. err is the error in the body's framing, if any.
-func (x *Exchange) bufferBody(p *BodyPeek, err error) (PeekResult, LocalReply) {
+func (x *Exchange) bufferBody(p *BodyPeek, err error, now mono.Time) (PeekResult, LocalReply) {
 	if !x.awaitsWholeBody() {
 		x.flags.buffered = true // a reload must not begin a second peek in the middle of the body
 		return Ready, LocalReply{}
@@ -28,6 +30,7 @@ func (x *Exchange) bufferBody(p *BodyPeek, err error) (PeekResult, LocalReply) {
 		return NeedMore, LocalReply{}
 	}
 	x.flags.buffered = true
+	x.Record.BodyMillis = uint32(now.Sub(x.Record.Start).Milliseconds())
 	return Ready, LocalReply{}
 }
 

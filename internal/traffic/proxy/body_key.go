@@ -85,7 +85,7 @@ func (x *Exchange) PeekBody(s *core.Snapshot, p *BodyPeek, in []byte, end bool, 
 		result, reply = x.findBodyKey(p, err, now)
 	}
 	if result == Ready {
-		result, reply = x.bufferBody(p, err)
+		result, reply = x.bufferBody(p, err, now)
 	}
 	return used, result, reply
 }

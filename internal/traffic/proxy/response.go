@@ -201,6 +201,7 @@ func (x *Exchange) AppendResponse(dst []byte, h *h1.Head, text string, now mono.
 	if x.Switched {
 		return dst
 	}
+	x.flags.live = h.Length < 0 && isLive(h, text)
 	statusAt := len(dst)
 	dst = x.appendStatus(dst, h, text)
 	start := len(dst)
@@ -416,7 +417,7 @@ func (x *Exchange) hasAlternative(s *core.Snapshot, replay core.Replay, rnd uint
 	if x.sendToAll {
 		return true // the next node
 	}
-	if limit := x.Pool.Settings.HeadTimeout; limit > 0 && now.Sub(x.Record.Start) > limit {
+	if limit := x.Pool.Settings.HeadTimeout; limit > 0 && x.Waited(now) > limit {
 		return false // the time for retries is used up
 	}
 	p := s.Pool(x.Pool.ID)

@@ -15,6 +15,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/machine/budgettest"
+	"roost/internal/traffic/buffer"
 	"roost/internal/traffic/enginetest"
 )
 
@@ -188,5 +189,44 @@ func TestBufferBodyWithAKeyInTheBody(t *testing.T) {
 func TestBufferedBodyAllocatesNothing(t *testing.T) {
 	if !budgettest.Delegate(t) {
 		checkLongBodyAllocatesNothing(t, func(s *enginetest.Setup) { s.Pool.BufferBody = 1 << 20 })
+	}
+}
+
+func TestSlowBufferedBodiesStayWithinTheirMemory(t *testing.T) {
+	const clients, limit = 20, 2 << 20
+	s := newBufferingLoop(t)
+	s.loop.engine.opts.BodyMemory = limit
+	var all []*fakeFD
+	for range clients {
+		client := s.send(1<<20, postOfLength(bufferLimit))
+		for range 10 {
+			client.receive(make([]byte, 10_000))
+			s.settle()
+		}
+		all = append(all, client)
+	}
+	if held := (clients - len(s.dialled)) * (ownBodyBytes + buffer.BlockSize); held == 0 || held > limit {
+		t.Errorf("the waiting bodies have blocks of %d bytes, want some, and at most %d", held, limit)
+	}
+	for _, client := range all {
+		client.receiveReset()
+	}
+	if s.settle(); s.loop.engine.heldBodies.Load() != 0 {
+		t.Errorf("%d bytes are held after all clients have left, want 0", s.loop.engine.heldBodies.Load())
+	}
+}
+
+func TestSlowBufferedBodyDoesNotUseUpTheTimeForRetries(t *testing.T) {
+	s := newSessionLoop(t, func(s *setup) {
+		s.pool.BufferBody = bufferLimit
+		s.pool.HeadTimeout = 5 * time.Second
+		s.listener.BodyTimeout = 30 * time.Second
+	})
+	client := s.send(1<<20, postOfLength(2)+"~")
+	s.pass(10 * time.Second)
+	client.receive([]byte("~"))
+	s.settle()
+	if waited := s.loop.exchanges[0].Waited(s.loop.now); waited > time.Second {
+		t.Errorf("the request has waited %v for a node, want the upload not to count", waited)
 	}
 }

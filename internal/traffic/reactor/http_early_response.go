@@ -73,13 +73,11 @@ func (l *loop) holdTimeout(ex *exchange) {
 // maxReceipt is the longest declared body of a response that waits. It fits a receive buffer that has started small.
 const maxReceipt = 8 << 10
 
-// isReceipt reports whether a response is a success or redirect that can wait unread. body holds the bytes after the head.
+// isReceipt reports whether a response is a success that can wait unread. body holds the bytes after the head.
 // A longer response would stay in the node's send buffer, and be lost if the node closed with the upload unread.
 func isReceipt(h *h1.Head, body []byte) bool {
 	switch {
-	case h.Status < 200 || h.Status >= 400:
-		return false
-	case h.Status == 307 || h.Status == 308: // the client is to send the body elsewhere
+	case h.Status/100 != 2:
 		return false
 	case h.Chunked:
 		return bytes.HasSuffix(body, []byte("0\r\n\r\n"))

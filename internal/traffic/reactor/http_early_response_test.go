@@ -45,7 +45,7 @@ func (e earlyExchange) makeRoom(n int) {
 }
 
 func TestEarlyResponseWaitsUntilTheSocketHasTakenTheUpload(t *testing.T) {
-	for _, status := range []int{200, 202, 303} {
+	for _, status := range []int{200, 202} {
 		e := newEarlyLoop(t).respondEarly(status, earlyBodySize)
 		if len(e.client.out) > 0 {
 			t.Fatalf("status %d: the client received %q, want no response yet", status, e.client.out)
@@ -174,7 +174,7 @@ func TestEarlyResponseDoesNotWaitForAPausedUpload(t *testing.T) {
 }
 
 func TestEarlyResponseThatNeedsNoUploadDoesNotWait(t *testing.T) {
-	for _, status := range []int{307, 308, 413, 500} {
+	for _, status := range []int{302, 303, 307, 308, 413, 500} {
 		if got := replyOn(newEarlyLoop(t).respondEarly(status, earlyBodySize).client); got != (reply{status, "ok", true}) {
 			t.Errorf("the client received %+v, want a complete %d at once", got, status)
 		}

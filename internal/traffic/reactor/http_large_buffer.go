@@ -9,7 +9,8 @@ import (
 // let two slow clients stop such a site. So the node's socket gets a large buffer if the client is slow, and if that
 // can free the worker.
 //
-// Large buffers count at their full size, and together get an eighth of the memory. A measurement would see them
+// Large buffers count at their full size, and together get a sixteenth of the memory. With more, they alone could reach
+// the default limit of Linux for all TCP sockets of the host (tcp_mem), which is under a tenth. A measurement would see them
 // only once they have filled, which is too late in a burst of clients. An empty buffer cannot shrink, so its connection
 // is closed after the response.
 
@@ -57,7 +58,7 @@ func (ex *exchange) gainsFromLargeBuffer() bool {
 		return false
 	}
 	if ex.res.Length < 0 {
-		return true
+		return !ex.IsLive() // a live stream never finishes, and the buffer would only make its data older
 	}
 	// The node finishes when the rest fits into this buffer and its own. A long download thus needs none until then.
 	rest := ex.res.Length - ex.ResBody.Bytes
@@ -68,7 +69,7 @@ func (ex *exchange) gainsFromLargeBuffer() bool {
 // reserveLargeBuffer takes a large buffer if less than a part of them is in use, and reports whether it did. loop.release
 // gives it back.
 func (e *Engine) reserveLargeBuffer(part float64) bool {
-	most := int64(math.Ceil(part * float64(e.opts.TotalMemory/8/grownBuffer)))
+	most := int64(math.Ceil(part * float64(e.opts.TotalMemory/16/grownBuffer)))
 	if e.transfersTight.Load() || e.largeBuffers.Load() >= most {
 		return false
 	}

@@ -133,7 +133,7 @@ func (l *loop) clientTooSlow(ex *exchange, err error) {
 
 // clientGone ends an exchange whose client's connection broke.
 func (l *loop) clientGone(ex *exchange) {
-	ex.noteGaveUp()
+	ex.noteGaveUp(l.now)
 	switch {
 	case ex.phase == phaseFlushing:
 		l.abortResponse(ex)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 // A client that sends FIN before it has its response is one of three kinds:
@@ -19,11 +20,13 @@ import (
 
 const (
 	// closeAtOnce is the time after a request's last byte within which a FIN does not mean that the client
-	// has given up.
-	closeAtOnce = 20 * time.Millisecond
+	// has given up. It allows for one retransmission.
+	closeAtOnce = 300 * time.Millisecond
 	// maxReadAhead bounds the input of a waiting request to what its first read could have returned. If
 	// the request is longer, the time of its last byte is unknown, and it is served.
 	maxReadAhead = readBufSize
+	// maxDialReadAhead replaces maxReadAhead during a dial. No queue limits the number of such requests.
+	maxDialReadAhead = minTransfer
 )
 
 // probeClient probes a client that has sent FIN, if the request should end when the client is gone.
@@ -33,8 +36,13 @@ func (l *loop) probeClient(c *conn) {
 	if c.isStream() || ex.phase == phaseFlushing || ex.hasGivenUp() {
 		return
 	}
-	waits := ex.phase == phaseQueued || ex.phase == phaseParked || ex.phase == phaseSharedDial || ex.isDialing()
-	readAll := waits && l.readAhead(ex)
+	readAll := false
+	switch {
+	case ex.phase == phaseQueued || ex.phase == phaseParked:
+		readAll = l.readAhead(ex, maxReadAhead)
+	case ex.phase == phaseSharedDial || ex.isDialing():
+		readAll = l.readAhead(ex, maxDialReadAhead)
+	}
 	if !c.hup {
 		return
 	}
@@ -48,16 +56,16 @@ func (l *loop) probeClient(c *conn) {
 	}
 }
 
-// readAhead reads the input of a waiting request, to learn when its last byte arrives. It reports whether
+// readAhead reads up to limit bytes of a waiting request, to learn when its last byte arrives. It reports whether
 // the input has ended.
-func (l *loop) readAhead(ex *exchange) (ended bool) {
+func (l *loop) readAhead(ex *exchange, limit int) (ended bool) {
 	c := ex.client
 	u := &ex.upload
 	var errno syscall.Errno
-	for errno == 0 && len(l.input(c)) < maxReadAhead {
+	for errno == 0 && len(l.input(c)) < limit {
 		var b []byte
 		before := len(l.input(c))
-		b, errno = l.readInputUpTo(c, maxReadAhead-before, maxReadAhead)
+		b, errno = l.readInputUpTo(c, limit-before, limit)
 		l.saveInput(c, b)
 		if len(b) > before {
 			u.readAhead = true
@@ -74,12 +82,13 @@ func (ex *exchange) isDialing() bool {
 }
 
 // noteGaveUp records where the request was when its client left.
-func (ex *exchange) noteGaveUp() {
+func (ex *exchange) noteGaveUp(now mono.Time) {
 	switch ex.phase {
 	case phaseQueued, phaseParked, phaseThrottled, phaseConnecting, phaseSharedDial, phaseRelayLimit, phaseResolving:
 		ex.Record.GaveUp = core.GaveUpBeforeNode
 	case phaseResponseHead:
-		if ex.upload.sent {
+		isCancelledCall := ex.GRPC() && !ex.DeadlineExpired(now) // as a hedged call or a watch is
+		if ex.upload.sent && !isCancelledCall {
 			ex.Record.GaveUp = core.GaveUpAtNode
 		}
 	}

@@ -134,3 +134,32 @@ func TestRequestIsDroppedIfItsClientLeavesDuringTheDial(t *testing.T) {
 		}
 	}
 }
+
+func TestLargeUploadStaysInItsSocketDuringTheDial(t *testing.T) {
+	s := newSessionLoop(t, func(set *setup) { set.pool.ConnectTimeout = time.Minute })
+	s.dialsHang = true
+	client := s.send(1000, postOfLength(400_000))
+	client.receive(make([]byte, 400_000))
+	s.pass(time.Second)
+	if read := len(s.loop.input(s.loop.exchanges[0].client)); read > maxDialReadAhead {
+		t.Errorf("%d bytes were read ahead, want at most %d", read, maxDialReadAhead)
+	}
+}
+
+func TestCancelledCallHasGivenUpOnlyAtItsDeadline(t *testing.T) {
+	const call = "Content-Type: application/grpc\r\nTE: trailers\r\n"
+	for fields, want := range map[string]core.GaveUp{
+		"":                             core.GaveUpAtNode,
+		call:                           core.DidNotGiveUp,
+		call + "Grpc-Timeout: 10S\r\n": core.DidNotGiveUp,
+		call + "Grpc-Timeout: 1S\r\n":  core.GaveUpAtNode,
+	} {
+		s := newSessionLoop(t, nil)
+		client := s.send(1000, postHead+fields+"Content-Length: 0\r\n\r\n")
+		s.pass(time.Second)
+		client.receiveReset()
+		if s.settle(); s.last().GaveUp != want {
+			t.Errorf("with the fields %q, GaveUp = %v, want %v", fields, s.last().GaveUp, want)
+		}
+	}
+}

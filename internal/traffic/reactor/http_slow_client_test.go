@@ -13,8 +13,10 @@ func headOfLength(n int) string {
 	return fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n", n)
 }
 
+func headWith(field string) string { return "HTTP/1.1 200 OK\r\n" + field + "\r\n\r\n" }
+
 // oneLargeBuffer is the memory that allows a single large buffer.
-const oneLargeBuffer = 8 * grownBuffer
+const oneLargeBuffer = 16 * grownBuffer
 
 func newLoopWithMemory(t *testing.T, bytes int64) *sessionLoop {
 	s := newSessionLoop(t, allowStalls)
@@ -50,6 +52,9 @@ func TestSlowClientGetsALargeBufferIfThatFreesItsNode(t *testing.T) {
 		{"5 MB", headOfLength(5_000_000), 0, true},
 		{"5 MB from a distant node", headOfLength(5_000_000), 20 * time.Millisecond, true},
 		{"an unknown length", unlimitedHead, 0, true},
+		{"events", headWith("Content-Type: text/event-stream; charset=utf-8"), 0, false},
+		{"a camera", headWith("Content-Type: multipart/x-mixed-replace;boundary=f"), 0, false},
+		{"a stream that is not to be buffered", headWith("X-Accel-Buffering: no"), 0, false},
 		{"a response that fits already", headOfLength(80_000), 0, false},
 		{"the start of a long download", longHead, 0, false},
 	} {
@@ -167,5 +172,24 @@ func TestReadersThatTakeNothingGoFirstWhenMemoryIsShort(t *testing.T) {
 		if oldest.closed != c.wantClosed {
 			t.Errorf("%s: the oldest client is closed: %v, want %v", c.name, oldest.closed, c.wantClosed)
 		}
+	}
+}
+
+func TestDeadReadersLeaveRoomForABurst(t *testing.T) {
+	s := newLoopWithMemory(t, 4<<20)
+	var dead []*fakeFD
+	for !s.loop.engine.transfersTight.Load() {
+		client, _ := s.slowDownload(longHead, 0)
+		client.delivered = 1000
+		client.deliveredAt = s.kernel.now
+		dead = append(dead, client)
+		s.pass(measureEvery)
+	}
+	if s.loop.engine.transfersFull.Load() {
+		t.Fatal("the readers exceed the budget, want only half of it")
+	}
+	s.pass(deadAfter + time.Second)
+	if isTight := s.loop.engine.transfersTight.Load(); isTight || !dead[0].closed {
+		t.Errorf("over half of the budget is in use: %v, and the first reader is closed: %v; want false and true", isTight, dead[0].closed)
 	}
 }

@@ -167,7 +167,7 @@ var errRequestBodyTimeout = errors.New("timed out reading the request body")
 func (l *loop) upload(client *conn, gone bool) {
 	ex := client.exchange
 	if gone && ex.isDialing() && !client.isStream() {
-		ex.noteGaveUp() // the request ends with its dial; see http_probe.go
+		ex.noteGaveUp(l.now) // the request ends with its dial; see http_probe.go
 		return
 	}
 	if gone {

@@ -41,7 +41,7 @@ func (l *loop) awaitSession(ex *exchange, refusal core.Refusal, input []byte) bo
 		ex.Key.Recall = false
 		l.recall(ex, input)
 		return true
-	case l.now.Sub(ex.Record.Start) >= awaitNodeFor:
+	case ex.Waited(l.now) >= awaitNodeFor:
 		ex.Key.AwaitNode = false
 		return false
 	default:

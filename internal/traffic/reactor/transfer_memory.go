@@ -18,9 +18,9 @@ import (
 // Options.TotalMemory, less the memory of the Go runtime and of the sockets themselves.
 // That counts the process's buffers twice, which allows for garbage.
 //
-//   - Above half of the budget, no level or window grows (conn_flow.go).
+//   - Above half of the budget, no level or window grows (conn_flow.go). Readers that seem dead lose their
+//     transfers, however long their send timeout is.
 //   - Above the budget, new uploads and downloads with a large Content-Length get a 503. Other requests pass.
-//     Readers that seem dead lose their transfers, however long their send timeout is.
 //   - Above 9/8 of it, transfers are reset until they fit: paused ones first, then stalled ones that are unusually
 //     large, then the newest. One whose data is all on its way first gets a second to deliver it.
 
@@ -141,12 +141,12 @@ func (l *loop) checkTransfers() {
 	if leastBudget := e.opts.TotalMemory / 8; all > leastBudget/2 && e.opts.MemoryInUse != nil {
 		budget = max(budget-e.opts.MemoryInUse()-e.heldBySockets(), leastBudget)
 	}
-	if all > budget {
-		want := int64(float64(all-budget) / float64(all) * float64(own))
-		want = l.shedWhere(want, func(c *conn, t transfer) bool { return l.hasPaused(c, t, deadAfter) })
-		if all > budget/8*9 {
-			l.shedTransfers(want)
-		}
+	if all > budget/2 {
+		own = l.shedWhere(own, func(c *conn, t transfer) bool { return l.hasPaused(c, t, deadAfter) })
+		all = e.heldByTransfers()
+	}
+	if all > budget/8*9 {
+		l.shedTransfers(int64(float64(all-budget) / float64(all) * float64(own)))
 	}
 	e.transfersTight.Store(all > budget/2)
 	e.transfersFull.Store(all > budget)
