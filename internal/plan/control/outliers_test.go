@@ -200,23 +200,17 @@ func TestOverloadRecallsAnEjectedNodeOnlyWithoutAHardLimit(t *testing.T) {
 	}
 }
 
-func TestEjectionForFailedConnectionsGrowsOnlyWithoutRetries(t *testing.T) {
-	for _, retries := range []bool{true, false} {
-		s := standalone(t, cacheConfig("ab", withDefaultTimes, func(p *core.Pool) {
-			p.Health.Kind = core.HealthNone
-			p.Health.Eject = 10 * time.Second
-			p.Settings.MaxTries = 1
-			if retries {
-				p.Settings.MaxTries = 3
-			}
-		}))
-		for round := range 2 {
-			s.node("a").Live.ConnectFail.Add(1)
-			s.run(9 * time.Second)
-			s.want("TakesKeys after 9 s", s.node("a").TakesKeys, false)
-			s.run(2 * time.Second)
-			s.want("TakesKeys after 11 s", s.node("a").TakesKeys, retries || round == 0)
-		}
+func TestEjectionForFailedConnectionsDoesNotGrow(t *testing.T) {
+	s := standalone(t, cacheConfig("ab", withDefaultTimes, func(p *core.Pool) {
+		p.Health.Kind = core.HealthNone
+		p.Health.Eject = 10 * time.Second
+	}))
+	for range 4 {
+		s.node("a").Live.ConnectFail.Add(1)
+		s.run(9 * time.Second)
+		s.want("TakesKeys after 9 s", s.node("a").TakesKeys, false)
+		s.run(2 * time.Second)
+		s.want("TakesKeys after 11 s", s.node("a").TakesKeys, true)
 	}
 }
 

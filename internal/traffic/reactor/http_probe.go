@@ -87,7 +87,7 @@ func (ex *exchange) noteGaveUp(now mono.Time) {
 	case phaseQueued, phaseParked, phaseThrottled, phaseConnecting, phaseSharedDial, phaseRelayLimit, phaseResolving:
 		ex.Record.GaveUp = core.GaveUpBeforeNode
 	case phaseResponseHead:
-		isCancelledCall := ex.GRPC() && !ex.DeadlineExpired(now) // as a hedged call or a watch is
+		isCancelledCall := ex.GRPC() && ex.HasDeadline() && !ex.DeadlineExpired(now) // as the slower of two hedged calls is
 		if ex.upload.sent && !isCancelledCall {
 			ex.Record.GaveUp = core.GaveUpAtNode
 		}

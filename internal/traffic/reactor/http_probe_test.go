@@ -146,11 +146,11 @@ func TestLargeUploadStaysInItsSocketDuringTheDial(t *testing.T) {
 	}
 }
 
-func TestCancelledCallHasGivenUpOnlyAtItsDeadline(t *testing.T) {
+func TestCallThatIsCancelledBeforeItsDeadlineHasNotGivenUp(t *testing.T) {
 	const call = "Content-Type: application/grpc\r\nTE: trailers\r\n"
 	for fields, want := range map[string]core.GaveUp{
 		"":                             core.GaveUpAtNode,
-		call:                           core.DidNotGiveUp,
+		call:                           core.GaveUpAtNode,
 		call + "Grpc-Timeout: 10S\r\n": core.DidNotGiveUp,
 		call + "Grpc-Timeout: 1S\r\n":  core.GaveUpAtNode,
 	} {
