@@ -63,7 +63,7 @@ func (a *recentAnswers) judge(r *core.Record, starts *latestStarts) (failed bool
 	case r.Upgraded || r.Reason != "":
 		return false
 	case r.Aborted && r.Fault.CausedByNode():
-		isQuiet := r.Fault == core.FaultTimeout // as an event stream without a heartbeat is
+		isQuiet := r.Streamed && r.Fault == core.FaultTimeout // as an event stream without a heartbeat is
 		return !r.Moved && !isQuiet
 	}
 	a.add(r, end, starts)

@@ -112,6 +112,7 @@ type Record struct {
 	Fault      Fault  // fault of the last attempt
 	ClosedBy   Closer // set for long connections
 	CallFailed bool   // gRPC's status blames the server
+	Streamed   bool   // the node's response has no declared length
 	GaveUp     GaveUp
 	BodyMillis uint32 // from Start until the body was buffered; 0 without PoolSettings.BufferBody
 	User       string // the name that basic auth has verified, or ""

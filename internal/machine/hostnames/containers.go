@@ -17,6 +17,7 @@ import (
 // Other machines may be on that network too, as with macvlan, so a name in another domain does not count.
 
 func isContainerName(host string) bool {
+	host = strings.TrimSuffix(host, ".")
 	return !strings.Contains(strings.TrimSuffix(host, ".dns.podman"), ".")
 }
 

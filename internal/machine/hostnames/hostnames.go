@@ -142,13 +142,7 @@ func (r *Resolver) startQuery(host string, timeout time.Duration) (n *name, done
 func (r *Resolver) refresh(n *name, last []netip.Addr) {
 	ctx, cancel := context.WithTimeout(r.ctx, queryTimeout)
 	defer cancel()
-	addrs, err := r.query(ctx, n.host, false)
-	if (err == nil || isGone(err)) && losesFamily(last, addrs) {
-		// Package net also reports this if the query for one family has failed, or if the query with the right search
-		// domain has failed and the bare name does not exist. Strict queries are not the default, because some servers fail all
-		// AAAA queries.
-		addrs, err = r.query(ctx, n.host, true)
-	}
+	addrs, err := r.queryAllFamilies(ctx, n.host, last)
 	if err == nil && len(addrs) == 0 {
 		err = &net.DNSError{Name: n.host, Err: "no address", IsNotFound: true}
 	}
@@ -161,6 +155,22 @@ func (r *Resolver) refresh(n *name, last []netip.Addr) {
 	r.publish(n)
 	close(n.pending)
 	n.pending = nil
+}
+
+// queryAllFamilies queries a name whose current addresses are last. Package net hides a failed query for one family. It also
+// reports a name as missing if the query with the right search domain has failed, and the bare name does not exist. A strict
+// query reveals both. It is not the default, because some servers fail all AAAA queries.
+func (r *Resolver) queryAllFamilies(ctx context.Context, host string, last []netip.Addr) ([]netip.Addr, error) {
+	addrs, err := r.query(ctx, host, false)
+	lost := ofMissingFamilies(last, addrs)
+	if len(lost) == 0 || (err != nil && !isGone(err)) {
+		return addrs, err
+	}
+	strict, strictErr := r.query(ctx, host, true)
+	if strictErr != nil && err == nil {
+		return append(addrs, lost...), nil
+	}
+	return strict, strictErr
 }
 
 // NoteOvertaken records that addresses of host had not responded when a later one connected.

@@ -92,7 +92,7 @@ func TestNameKeepsItsAddressesUntilTheResolverAnswers(t *testing.T) {
 			{answers(2*brief, "::2"), "[::2]", 2 * brief, 0, false},
 		},
 		"server failure":   {{serverFails, "[::1] stale", 0, 0, true}},
-		"one family fails": {{failsForIPv6, "[::1] stale", 0, 0, true}},
+		"one family fails": {{failsForIPv6, "[10.0.0.1 ::1]", 0, 0, false}},
 		"other family":     {{answers(0, "10.0.0.1"), "[10.0.0.1]", 0, 0, false}},
 		"search domain":    {{failsInSearchDomain, "[::1] stale", 0, 0, true}},
 	} {
@@ -220,7 +220,7 @@ func TestContainerKeepsItsAddressOnlyWhileTheEngineIsDown(t *testing.T) {
 }
 
 func TestNameInAnotherDomainIsNoContainer(t *testing.T) {
-	for host, want := range map[string]bool{"shop": true, "shop.dns.podman": true, "nas.lan": false} {
+	for host, want := range map[string]bool{"shop": true, "shop.": true, "shop.dns.podman": true, "nas.lan": false} {
 		if got := isContainerName(host); got != want {
 			t.Errorf("isContainerName(%q) = %t, want %t", host, got, want)
 		}

@@ -81,10 +81,10 @@ func (n *name) setAddresses(answered []netip.Addr, isContainer func([]netip.Addr
 	n.usable = true
 }
 
-// losesFamily reports whether an answer lacks all IPv4 or all IPv6 addresses, although the last one had some.
-func losesFamily(last, answered []netip.Addr) bool {
-	return slices.ContainsFunc(last, func(old netip.Addr) bool {
-		return !slices.ContainsFunc(answered, func(a netip.Addr) bool { return a.Unmap().Is4() == old.Is4() })
+// ofMissingFamilies returns those of the last addresses of whose family an answer has none.
+func ofMissingFamilies(last, answered []netip.Addr) []netip.Addr {
+	return slices.DeleteFunc(slices.Clone(last), func(old netip.Addr) bool {
+		return slices.ContainsFunc(answered, func(a netip.Addr) bool { return a.Unmap().Is4() == old.Is4() })
 	})
 }
 

@@ -144,7 +144,7 @@ func (p *pool) servesDespiteFailure(n *node) bool {
 		return n.rooms == outage.RoomsServed
 	}
 	missedSince := n.outage.MissesChecksSince()
-	hangs := missedSince != 0 && n.live.LastData.Load() < missedSince
+	hangs := n.live.InFlight.Load() > 0 && missedSince != 0 && n.live.LastData.Load() < missedSince
 	return !hangs && !n.outage.RejectsRequests()
 }
 

@@ -286,8 +286,12 @@ func TestStateDoesNotMoveToANodeThatServesNobody(t *testing.T) {
 		}
 	}
 	s := standalone(t, cacheConfig("ab", withSessions, withDefaultTimes))
+	s.node("b").Live.InFlight.Add(1)
 	play(s, checkTimesOut, hangs)
 	s.want("a silent node keeps its sessions beside a hung one", s.node("a").KeepsSessions, true)
+	s.node("b").Live.InFlight.Add(-1)
+	play(s, checkTimesOut, hangs)
+	s.want("it keeps them beside one that has no requests", s.node("a").KeepsSessions, false)
 
 	for name, checks := range map[string][2]core.ProbeResult{
 		"silent beside hung":    {checkTimesOut, hangs},

@@ -62,7 +62,9 @@ func (p *Planner) avoidAbsentHeir(next *core.Table, u *unit, step Step) {
 		return
 	}
 	isKnown := func(ref core.NodeRef) bool { return int(ref) < len(p.nodes) }
-	canServe := func(ref core.NodeRef) bool { return isKnown(ref) && p.nodes[ref].receives() }
+	canServe := func(ref core.NodeRef) bool {
+		return isKnown(ref) && next.Roster[ref].IsOpen() && p.nodes[ref].receives()
+	}
 	halvings := next.SlotBits - p.pool.Table.SlotBits
 	for slot := u.slot << halvings; slot < (u.slot+1)<<halvings; slot++ {
 		row := next.Row(slot)

@@ -22,22 +22,22 @@ func Unacked(fd int, reported bool) bool {
 const minTimeout = 200 * time.Millisecond
 
 // Silence returns for about how long the remote host has left data or keep-alive probes on the socket fd
-// unanswered, or 0 if it has not. keepIdle is the socket's idle time before a probe, and interval the time between probes.
-func Silence(fd int, keepIdle, interval time.Duration) time.Duration {
+// unanswered, or 0 if it has not. keepIdle is the socket's idle time before a probe.
+func Silence(fd int, keepIdle time.Duration) time.Duration {
 	i, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
 	if err != nil {
 		return 0
 	}
-	return silenceOf(i, keepIdle, interval)
+	return silenceOf(i, keepIdle)
 }
 
-func silenceOf(i *unix.TCPInfo, keepIdle, interval time.Duration) time.Duration {
+func silenceOf(i *unix.TCPInfo, keepIdle time.Duration) time.Duration {
 	quiet := time.Duration(min(i.Last_ack_recv, i.Last_data_recv)) * time.Millisecond
 	switch {
 	case i.Retransmits > 0: // the connection may have been idle before
 		return min(quiet, minTimeout<<min(i.Retransmits, 16))
 	case i.Probes > 0: // probes of a closed window can be minutes apart, so the last one may have just been sent
-		return max(min(quiet-keepIdle, interval*time.Duration(i.Probes)), 0)
+		return max(min(quiet-keepIdle, keepIdle*time.Duration(i.Probes)), 0)
 	}
 	return 0
 }

@@ -8,4 +8,4 @@ import "time"
 func Unacked(int, bool) bool { return false }
 
 // Silence always returns 0 on systems other than Linux.
-func Silence(int, time.Duration, time.Duration) time.Duration { return 0 }
+func Silence(int, time.Duration) time.Duration { return 0 }

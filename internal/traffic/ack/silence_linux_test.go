@@ -18,12 +18,11 @@ func TestSilenceLeavesOutTheIdleTimeBeforeIt(t *testing.T) {
 		"dead with data":           {26_000, 7, 0, 25600 * time.Millisecond},
 		"unreachable, no backoff":  {3_000, 200, 0, 3 * time.Second},
 		"probe under way":          {15_000, 0, 1, 0},
-		"dead while idle":          {41_000, 0, 9, 26 * time.Second},
-		"probe of a closed window": {120_000, 0, 1, 3 * time.Second},
-		"two such probes are lost": {240_000, 0, 2, 6 * time.Second},
+		"dead while idle":          {41_000, 0, 2, 26 * time.Second},
+		"probe of a closed window": {120_000, 0, 1, 15 * time.Second},
 	} {
 		info := unix.TCPInfo{Last_ack_recv: c.quietMillis, Last_data_recv: 1 << 30, Retransmits: c.retransmits, Probes: c.probes}
-		if got := silenceOf(&info, 15*time.Second, 3*time.Second); got != c.want {
+		if got := silenceOf(&info, 15*time.Second); got != c.want {
 			t.Errorf("%s: silence = %v, want %v", name, got, c.want)
 		}
 	}

@@ -21,6 +21,9 @@ const keepIdle, sharedProbes = 15, 2
 // to find that machine dead, which lost packets hardly cause.
 const nodeProbeInterval = 3
 
+// nodeProbes lets the kernel give up no sooner than with its default of nine probes at the interval keepIdle.
+const nodeProbes = 9 * keepIdle / nodeProbeInterval
+
 // SetTCPOptions enables TCP_NODELAY and keep-alive. It has no effect on a Unix socket.
 func SetTCPOptions(fd int) { setTCPOptions(fd, keepIdle) }
 
@@ -49,7 +52,7 @@ func (socketOptions) SetKeepAlive(fd int32, idle time.Duration) {
 }
 
 func (socketOptions) Silence(fd int32) time.Duration {
-	return ack.Silence(int(fd), keepIdle*time.Second, nodeProbeInterval*time.Second)
+	return ack.Silence(int(fd), keepIdle*time.Second)
 }
 
 func (socketOptions) LimitUnsent(fd int32, bytes int) {
@@ -77,6 +80,7 @@ func (to *Target) setOptions(fd int) {
 		SetSharedOptions(fd)
 	} else {
 		setTCPOptions(fd, nodeProbeInterval)
+		setsockopt(fd, unix.IPPROTO_TCP, tcpKeepCount, nodeProbes)
 	}
 }
 

@@ -201,7 +201,8 @@ func (x *Exchange) AppendResponse(dst []byte, h *h1.Head, text string, now mono.
 	if x.Switched {
 		return dst
 	}
-	x.flags.live = h.Length < 0 && isLive(h, text)
+	x.Record.Streamed = h.Length < 0
+	x.flags.live = x.Record.Streamed && isLive(h, text)
 	statusAt := len(dst)
 	dst = x.appendStatus(dst, h, text)
 	start := len(dst)

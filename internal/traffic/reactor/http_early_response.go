@@ -27,6 +27,9 @@ const (
 // response, or the node may never read. It is the node's deadline meanwhile.
 const maxUploadPause = 2 * time.Second
 
+// maxRedirectHold is how long a redirect waits. Most lead to a login, so the upload is in vain.
+const maxRedirectHold = 250 * time.Millisecond
+
 // holdResponse begins the wait if the parsed response head needs it, and reports whether it did. input begins with that head.
 func (l *loop) holdResponse(ex *exchange, input []byte) bool {
 	node := ex.node
@@ -37,9 +40,13 @@ func (l *loop) holdResponse(ex *exchange, input []byte) bool {
 	}
 	u.early = responseHeld
 	l.saveInput(node, input)
-	ex.headDeadline = never
-	if timeout := ex.Settings().HeadTimeout; timeout > 0 && ex.req.Chunked {
+	switch timeout := ex.Settings().HeadTimeout; {
+	case ex.res.Status >= 300:
+		ex.headDeadline = l.now.Add(maxRedirectHold)
+	case timeout > 0 && ex.req.Chunked:
 		ex.headDeadline = l.now.Add(timeout)
+	default:
+		ex.headDeadline = never
 	}
 	if node.sizing != largeBuffer && l.engine.reserveLargeBuffer(allLargeBuffers) {
 		node.sizing = largeBuffer // its send buffer lets a short upload end before the node begins to read
@@ -57,14 +64,22 @@ func (l *loop) extendHold(ex *exchange) {
 	if ex.upload.sent || l.now >= ex.headDeadline {
 		l.endHold(ex)
 	}
-	l.arm(ex.node, maxUploadPause)
+	l.armHold(ex, maxUploadPause)
+}
+
+// armHold calls holdTimeout after d, or at the end of the whole wait.
+func (l *loop) armHold(ex *exchange, d time.Duration) {
+	if left := ex.headDeadline.Sub(l.now); left > 0 {
+		d = min(d, left)
+	}
+	l.arm(ex.node, d)
 }
 
 // holdTimeout ends the wait, unless the node still reads. A socket becomes writable only after it has sent much.
 func (l *loop) holdTimeout(ex *exchange) {
 	_, left := l.stillDelivers(ex.node, maxUploadPause)
 	if ex.node.holdsResponse() && ex.node.writeBlocked() && left > 0 && l.now < ex.headDeadline {
-		l.arm(ex.node, left)
+		l.armHold(ex, left)
 		return
 	}
 	l.endHold(ex)
@@ -73,11 +88,13 @@ func (l *loop) holdTimeout(ex *exchange) {
 // maxReceipt is the longest declared body of a response that waits. It fits a receive buffer that has started small.
 const maxReceipt = 8 << 10
 
-// isReceipt reports whether a response is a success that can wait unread. body holds the bytes after the head.
+// isReceipt reports whether a response is a success or redirect that can wait unread. body holds the bytes after the head.
 // A longer response would stay in the node's send buffer, and be lost if the node closed with the upload unread.
 func isReceipt(h *h1.Head, body []byte) bool {
 	switch {
-	case h.Status/100 != 2:
+	case h.Status < 200 || h.Status >= 400:
+		return false
+	case h.Status == 307 || h.Status == 308: // the client is to send the body elsewhere
 		return false
 	case h.Chunked:
 		return bytes.HasSuffix(body, []byte("0\r\n\r\n"))

@@ -45,7 +45,7 @@ func (e earlyExchange) makeRoom(n int) {
 }
 
 func TestEarlyResponseWaitsUntilTheSocketHasTakenTheUpload(t *testing.T) {
-	for _, status := range []int{200, 202} {
+	for _, status := range []int{200, 202, 303} {
 		e := newEarlyLoop(t).respondEarly(status, earlyBodySize)
 		if len(e.client.out) > 0 {
 			t.Fatalf("status %d: the client received %q, want no response yet", status, e.client.out)
@@ -173,8 +173,16 @@ func TestEarlyResponseDoesNotWaitForAPausedUpload(t *testing.T) {
 	}
 }
 
+func TestEarlyRedirectWaitsOnlyBriefly(t *testing.T) {
+	e := newEarlyLoop(t).respondEarly(302, earlyBodySize)
+	e.pass(maxRedirectHold + 2*slotTime)
+	if got := replyOn(e.client); got != (reply{302, "ok", true}) {
+		t.Errorf("the client received %+v, want a complete 302", got)
+	}
+}
+
 func TestEarlyResponseThatNeedsNoUploadDoesNotWait(t *testing.T) {
-	for _, status := range []int{302, 303, 307, 308, 413, 500} {
+	for _, status := range []int{307, 308, 413, 500} {
 		if got := replyOn(newEarlyLoop(t).respondEarly(status, earlyBodySize).client); got != (reply{status, "ok", true}) {
 			t.Errorf("the client received %+v, want a complete %d at once", got, status)
 		}
