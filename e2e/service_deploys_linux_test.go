@@ -145,9 +145,7 @@ func TestSingleInstanceClosesWebSocketsAndFinishesRequests(t *testing.T) {
 	if s := d.status(t); s.State != "draining" || s.Instances != 1 {
 		t.Errorf("during the request, the service is %+v; want one instance that is draining", s)
 	}
-	if out, errs, code := d.roost(t, "upgrade"); code != 0 { // the old process keeps the request
-		t.Fatalf("roost upgrade: exit code %d, want 0\n%s%s", code, out, errs)
-	}
+	d.upgradeTo(t, roostBinary(t)) // the old process keeps the request
 	<-time.After(13 * time.Second) // the length of the request, which exceeds the drain of other connections
 	release()
 	if c := <-held; c.failed() || !strings.HasPrefix(c.node, "v0 ") {
