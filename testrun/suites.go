@@ -22,9 +22,12 @@ const (
 	endToEndHangLimit = "45m"
 )
 
-// raceExclusion disables race instrumentation for SQLite, which is translated from C. .ci/compile
-// has the same flag.
-const raceExclusion = "-gcflags=modernc.org/...=-race=false -dwarf=false"
+// raceExclusion disables race instrumentation for sqlite/lib and libc, which are translated from C.
+// .ci/compile has the same flag.
+//
+// The driver must stay instrumented. It uses sync.Map, and the linker keeps only one copy of generic
+// code, so the detector would miss the synchronization of every sync.Map, and report false races.
+const raceExclusion = "-gcflags=modernc.org/...lib...=-race=false -dwarf=false"
 
 // runner runs suites. A failed test goes into the report; an error means that the tests could not
 // be run.
