@@ -15,7 +15,8 @@ const (
 	// maxSilence is how long a connection may go unacknowledged. Because the kernel's retransmissions of data are far apart
 	// by then, an outage of half that time can suffice.
 	maxSilence = 25 * time.Second
-	// lostSilence replaces maxSilence for a request whose node has lost its connections.
+	// lostSilence replaces maxSilence for a request that can be retried, if its node has lost its connections. Any
+	// other request could only fail, although a machine that has merely paused would still complete it.
 	lostSilence = time.Second
 	// silenceCheckEvery is the interval between two searches for silent connections, unless the last one has found some.
 	silenceCheckEvery = time.Second
@@ -37,14 +38,15 @@ func (l *loop) silence(node *conn) time.Duration {
 // failIfSilent ends an attempt that waits for the response head from a dead machine, and reports whether it did.
 func (l *loop) failIfSilent(ex *exchange) bool {
 	limit := maxSilence
-	if ex.Attempt.Live.IsLost() {
+	canRetry := ex.SurvivesDeadConnection()
+	if canRetry && ex.Attempt.Live.IsLost() {
 		limit = lostSilence
 	}
 	if l.now.Sub(ex.Record.Start) < limit || l.silence(ex.node) < limit {
 		return false
 	}
 	fault := core.FaultTimeout // the node may have processed the request
-	if ex.SurvivesDeadConnection() {
+	if canRetry {
 		fault = core.FaultConnect
 	}
 	l.failAttempt(ex, core.StageHead, fault, errUnacked)

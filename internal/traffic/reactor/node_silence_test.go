@@ -33,7 +33,8 @@ func TestRequestAtADeadMachineEndsBeforeItsTimeout(t *testing.T) {
 		dials, status int
 	}{
 		"GET at a lost node":      {getRequest, true, lostSilence, 2, 0},
-		"POST at a lost node":     {emptyPost, true, lostSilence, 1, 504},
+		"POST at a lost node":     {emptyPost, true, maxSilence, 1, 504},
+		"POST at a paused node":   {emptyPost, true, maxSilence - 1, 1, 0},
 		"lost, but only hung":     {getRequest, true, 0, 1, 0},
 		"short silence":           {emptyPost, false, maxSilence - 1, 1, 0},
 		"long silence, unchecked": {emptyPost, false, maxSilence, 1, 504},
