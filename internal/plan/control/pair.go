@@ -35,6 +35,7 @@ const (
 type credit struct {
 	countedAt        mono.Time
 	requests         uint64 // of all nodes, at countedAt
+	newRequests      uint64 // since the partner was lost
 	earned, recorded uint64
 }
 
@@ -99,7 +100,11 @@ func (w *World) earnCredit(now mono.Time) {
 	c.credit.earned += uint64(seconds)
 	requests, conns := w.countUses()
 	if w.hasServedSince(c.credit.countedAt) {
-		uses := conns + requests - min(c.credit.requests, requests) // the sum falls when a node leaves
+		recent := requests - min(c.credit.requests, requests) // the sum falls when a node leaves
+		c.credit.newRequests += recent
+		// A balancer that is cut off from its clients keeps their connections for minutes, and nodes go on
+		// sending to them. Only new requests show that clients still reach it.
+		uses := recent + min(conns, c.credit.newRequests)
 		c.credit.earned += servedSecond*min(max(uses, 1), maxUses) - 1
 	}
 	c.credit.requests = requests

@@ -74,6 +74,25 @@ func TestClientsEarnMoreCreditThanAMonitor(t *testing.T) {
 	}
 }
 
+func TestAbandonedConnectionsEarnLessCreditThanNewOnes(t *testing.T) {
+	creditFor := func(abandoned, opened int64) uint64 {
+		s := joined(t, savedBy("me", "p me"), cacheConfig("a"), "")
+		live := s.node("a").Live
+		live.Conns.Add(abandoned)
+		s.run(2 * time.Second)
+		live.Conns.Add(opened)
+		live.Requests.Add(uint64(opened))
+		for range 30 {
+			live.NoteData(s.now)
+			s.run(time.Second)
+		}
+		return s.disk.manifest.Epoch.Seq
+	}
+	if cutOff, serving := creditFor(100, 0), creditFor(0, 3); serving < 2*cutOff {
+		t.Errorf("credit for 100 abandoned and 3 new connections = %d and %d; want at least twice as much for the new ones", cutOff, serving)
+	}
+}
+
 func TestFirstOfTwoVotersHandsOverTheTieAtItsShutdown(t *testing.T) {
 	s := joined(t, savedBy("me", "p me"), cacheConfig("a", withStrictOwners), "p")
 	s.report("p", "draining lends-to=me")
