@@ -14,7 +14,8 @@ import (
 // must not stand in then, because the next container gets it.
 //
 // A name counts as a container's if this process uses an engine's resolver, and shares a network with the address.
-// Other machines may be on that network too, as with macvlan, so a name in another domain does not count.
+// Other machines may be on that network too, as with macvlan, so a name with a dot is ambiguous: "nas.lan" is a
+// machine, and "catalog.api" a container. After a server failure, it keeps its addresses only while checks connect.
 
 func isContainerName(host string) bool {
 	host = strings.TrimSuffix(host, ".")
@@ -59,5 +60,34 @@ func isOnOwnNetwork(addrs []netip.Addr) bool {
 // refuses queries instead, and starts no container meanwhile.
 func meansRemovedContainer(err error) bool {
 	e, ok := errors.AsType[*net.DNSError](err)
-	return ok && (e.IsTimeout || e.Err == "server misbehaving") // package net has no field for a server failure
+	return (ok && e.IsTimeout) || isServerFailure(err)
+}
+
+// isServerFailure reports whether a server has responded with an error code. Package net has no field for that.
+func isServerFailure(err error) bool {
+	e, ok := errors.AsType[*net.DNSError](err)
+	return ok && e.Err == "server misbehaving"
+}
+
+// noteDial records whether Dial has connected to host.
+func (r *Resolver) noteDial(host string, connected bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	n := r.names[host]
+	if n == nil {
+		return
+	}
+	n.connects = connected
+	if n.isRemovedContainer(n.err) {
+		n.usable = false
+		r.publish(n)
+	}
+}
+
+// isRemovedContainer reports whether a query's error means that the name's addresses may pass to another container.
+func (n *name) isRemovedContainer(err error) bool {
+	if n.isContainer {
+		return meansRemovedContainer(err)
+	}
+	return n.onEngineNetwork && !n.connects && isServerFailure(err)
 }

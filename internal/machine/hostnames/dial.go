@@ -22,6 +22,7 @@ func (r *Resolver) Dial(ctx context.Context, d *net.Dialer, network, addr string
 	}
 	began := time.Now()
 	won := r.race(ctx, d, host, addrs, port)
+	r.noteDial(host, won.err == nil)
 	if won.err != nil || time.Since(began) < core.SlowConnect {
 		return won.conn, won.err
 	}

@@ -209,7 +209,9 @@ func (r *Resolver) Restore(all map[string][]netip.Addr) {
 	defer r.mu.Unlock()
 	for host, addrs := range all {
 		if r.names[host] == nil && len(addrs) > 0 {
-			r.nameFor(host).setAddresses(addrs, r.isContainer)
+			n := r.nameFor(host)
+			n.setAddresses(addrs, r.isContainer)
+			n.connects = true // until the first check
 		}
 	}
 }

@@ -219,6 +219,26 @@ func TestContainerKeepsItsAddressOnlyWhileTheEngineIsDown(t *testing.T) {
 	}
 }
 
+func TestDottedContainerNameKeepsItsAddressOnlyWhileChecksConnect(t *testing.T) {
+	listener, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	addr := fmt.Sprint("catalog.api:", listener.Addr().(*net.TCPAddr).Port)
+	r := start(t, serverFails)
+	r.isContainer = func([]netip.Addr) bool { return true }
+	r.Restore(map[string][]netip.Addr{"catalog.api": {netip.MustParseAddr("127.0.0.1")}})
+	for _, listens := range []bool{true, false} {
+		if conn, err := r.Dial(t.Context(), &net.Dialer{}, "tcp", addr); err == nil {
+			conn.Close()
+		}
+		if addrs, _, err := r.Lookup(t.Context(), "catalog.api", 0); (err == nil) != listens {
+			t.Errorf("Lookup() = %v, %v; want the old address: %t", addrs, err, listens)
+		}
+		listener.Close()
+	}
+}
+
 func TestNameInAnotherDomainIsNoContainer(t *testing.T) {
 	for host, want := range map[string]bool{"shop": true, "shop.": true, "shop.dns.podman": true, "nas.lan": false} {
 		if got := isContainerName(host); got != want {

@@ -48,6 +48,9 @@ type name struct {
 	expiresAt   time.Time
 	overtakenAt map[netip.Addr]time.Time
 
+	onEngineNetwork bool // it may be a container's name, even if isContainer is false
+	connects        bool // the last Dial has connected
+
 	generation uint32
 	hasLost    bool        // it has lost an address in this generation
 	losses     []time.Time // the latest times at which it lost one
@@ -67,7 +70,8 @@ func (n *name) setAddresses(answered []netip.Addr, isContainer func([]netip.Addr
 	isMissing := func(old netip.Addr) bool { return !slices.Contains(addrs, old) }
 	loses := slices.ContainsFunc(n.addrs, isMissing)
 	if loses || !n.usable {
-		n.isContainer = isContainerName(n.host) && isContainer(addrs)
+		n.onEngineNetwork = isContainer(addrs)
+		n.isContainer = n.onEngineNetwork && isContainerName(n.host)
 	}
 	if loses {
 		n.hasLost = true
@@ -95,7 +99,7 @@ func (n *name) rotates() bool {
 
 // endQuery records the end of a query. err is nil if setAddresses has had its answer.
 func (n *name) endQuery(err error) {
-	if isGone(err) || (n.isContainer && meansRemovedContainer(err)) {
+	if isGone(err) || n.isRemovedContainer(err) {
 		n.usable = false
 	}
 	if n.err == nil {
