@@ -92,8 +92,8 @@ func (r *Resolver) answerFor(host string) *answer {
 	return a
 }
 
-// Lookup is like Cached, but queries the resolver unless that has just answered. stale is true if the addresses come
-// from an earlier query. timeout is the caller's time for resolving and connecting, or 0 for no limit.
+// Lookup is like Cached, but queries the resolver unless that has just answered. stale is true if the last query has
+// failed, but not if one is only late. timeout is the caller's time for resolving and connecting, or 0 for no limit.
 func (r *Resolver) Lookup(ctx context.Context, host string, timeout time.Duration) (addrs []netip.Addr, stale bool, err error) {
 	n, done, wait := r.startQuery(host, timeout)
 	if done != nil {
@@ -115,7 +115,7 @@ func (r *Resolver) Lookup(ctx context.Context, host string, timeout time.Duratio
 	case !n.usable:
 		return nil, false, n.err
 	}
-	return n.ordered(), isLate || n.err != nil, nil
+	return n.ordered(), n.err != nil, nil
 }
 
 // startQuery ensures that host has a new answer, or that a query is in progress. done is then closed when the

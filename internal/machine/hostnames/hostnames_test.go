@@ -78,13 +78,13 @@ func TestNameKeepsItsAddressesUntilTheResolverAnswers(t *testing.T) {
 			{answers(0, "::2"), "[::2]", 0, 0, false},
 		},
 		"silence": {
-			{answers(time.Hour), "[::1] stale", brief, 0, false},
-			{nil, "[::1] stale", 0, queryTimeout, true},
+			{answers(time.Hour), "[::1]", brief, 0, false},
+			{nil, "[::1]", 0, queryTimeout, true},
 			{nil, "[::1] stale", 0, 0, true},
 		},
 		"late answer": {
-			{answers(5*time.Second, "::2"), "[::1] stale", brief, 5 * time.Second, false},
-			{nil, "[::2] stale", 0, 0, false},
+			{answers(5*time.Second, "::2"), "[::1]", brief, 5 * time.Second, false},
+			{nil, "[::2]", 0, 0, false},
 		},
 		"gone": {
 			{gone, "[] error", 0, 0, false},
