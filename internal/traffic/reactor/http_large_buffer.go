@@ -60,10 +60,11 @@ func (ex *exchange) gainsFromLargeBuffer() bool {
 	if ex.res.Length < 0 {
 		return !ex.IsLive() // a live stream never finishes, and the buffer would only make its data older
 	}
-	// The node finishes when the rest fits into this buffer and its own. A long download thus needs none until then.
+	// The node must be able to finish at once. The burst grows its send buffer to megabytes, and it can write again only
+	// when a third of that is free. With a slow client, its own send timeout would expire first.
 	rest := ex.res.Length - ex.ResBody.Bytes
 	fitsAlready := rest <= int64(node.inflow.Level.Buffer()/2)
-	return !fitsAlready && rest <= 2*grownBuffer
+	return !fitsAlready && rest <= grownBuffer
 }
 
 // reserveLargeBuffer takes a large buffer if less than a part of them is in use, and reports whether it did. loop.release

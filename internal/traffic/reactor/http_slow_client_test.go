@@ -56,6 +56,7 @@ func TestSlowClientGetsALargeBufferIfThatFreesItsNode(t *testing.T) {
 		{"a camera", headWith("Content-Type: multipart/x-mixed-replace;boundary=f"), 0, false},
 		{"a stream that is not to be buffered", headWith("X-Accel-Buffering: no"), 0, false},
 		{"a response that fits already", headOfLength(80_000), 0, false},
+		{"more than the node can finish at once", headOfLength(8_000_000), 0, false},
 		{"the start of a long download", longHead, 0, false},
 	} {
 		s := newLoopWithMemory(t, oneLargeBuffer)
@@ -72,7 +73,7 @@ func TestSlowClientGetsALargeBufferIfThatFreesItsNode(t *testing.T) {
 
 func TestLongDownloadGetsALargeBufferNearItsEnd(t *testing.T) {
 	s := newLoopWithMemory(t, oneLargeBuffer)
-	client, node := s.slowDownload(headOfLength(2*grownBuffer+300_000), 0)
+	client, node := s.slowDownload(headOfLength(grownBuffer+300_000), 0)
 	if s.pass(time.Second); node.receiveBuffer == grownBuffer {
 		t.Fatal("the buffer is large at the start, want it small")
 	}
