@@ -103,7 +103,6 @@ type flags struct {
 	trusted        bool // the peer's forwarding fields are trusted
 	earlyData      bool
 	buffered       bool // the wait for the whole body is over; see body_buffer.go
-	live           bool // see IsLive
 	continued      bool // 100 (Continue) was forwarded
 	expect         bool // Expect: 100-continue is forwarded to the node
 	busy           bool // the node sent 503 with Retry-After, so it did not start on the request

@@ -202,7 +202,6 @@ func (x *Exchange) AppendResponse(dst []byte, h *h1.Head, text string, now mono.
 		return dst
 	}
 	x.Record.Streamed = h.Length < 0 && h.Status != 101
-	x.flags.live = x.Record.Streamed && isLive(h, text)
 	statusAt := len(dst)
 	dst = x.appendStatus(dst, h, text)
 	start := len(dst)

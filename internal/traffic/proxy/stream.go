@@ -46,14 +46,3 @@ func (x *Exchange) AppendStreamEnd(dst []byte) []byte {
 	}
 	return x.ResBody.appendEnd(dst)
 }
-
-// IsLive reports whether the response is a stream whose node does not want it to be buffered.
-func (x *Exchange) IsLive() bool { return x.flags.live }
-
-// isLive recognizes events, the frames of a camera, and the field with which applications turn off the buffers of nginx.
-func isLive(h *h1.Head, text string) bool {
-	mediaType, _, _ := strings.Cut(fieldValue(h, text, "content-type"), ";")
-	mediaType = trim(mediaType)
-	return equalFold(mediaType, "text/event-stream") || equalFold(mediaType, "multipart/x-mixed-replace") ||
-		equalFold(fieldValue(h, text, "x-accel-buffering"), "no")
-}

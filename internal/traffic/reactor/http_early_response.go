@@ -48,7 +48,7 @@ func (l *loop) holdResponse(ex *exchange, input []byte) bool {
 	default:
 		ex.headDeadline = never
 	}
-	if node.sizing != largeBuffer && l.engine.reserveLargeBuffer(allLargeBuffers) {
+	if node.sizing != largeBuffer && l.engine.reserveLargeBuffer() {
 		node.sizing = largeBuffer // its send buffer lets a short upload end before the node begins to read
 		l.limitUnsent(node)
 	}

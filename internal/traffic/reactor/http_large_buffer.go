@@ -1,9 +1,6 @@
 package reactor
 
-import (
-	"math"
-	"time"
-)
+import "time"
 
 // A node with few workers needs one of them for as long as it writes a response. The small buffers of conn_flow.go would
 // let two slow clients stop such a site. So the node's socket gets a large buffer if the client is slow, and if that
@@ -17,12 +14,6 @@ import (
 // largeBufferDelay is how long a response must have lasted. It keeps fast clients from costing a connection each.
 const largeBufferDelay = 250 * time.Millisecond
 
-// A response of unknown length may keep its buffer for days, so such responses get only a part of the buffers.
-const (
-	allLargeBuffers       = 1.0
-	largeBuffersOfStreams = 0.5
-)
-
 // offerLargeBuffer is called while a response waits for its client. It returns the time after which to call it again, or 0.
 func (l *loop) offerLargeBuffer(ex *exchange) time.Duration {
 	if !ex.gainsFromLargeBuffer() {
@@ -31,11 +22,7 @@ func (l *loop) offerLargeBuffer(ex *exchange) time.Duration {
 	if wait := largeBufferDelay - l.now.Sub(ex.HeadAt()); wait > 0 {
 		return wait
 	}
-	part := allLargeBuffers
-	if ex.res.Length < 0 {
-		part = largeBuffersOfStreams
-	}
-	if !l.engine.reserveLargeBuffer(part) {
+	if !l.engine.reserveLargeBuffer() {
 		return 0
 	}
 	node := ex.node
@@ -58,7 +45,7 @@ func (ex *exchange) gainsFromLargeBuffer() bool {
 		return false
 	}
 	if ex.res.Length < 0 {
-		return !ex.IsLive() // a live stream never finishes, and the buffer would only make its data older
+		return false // it may be too long, or a live stream whose data would only get older
 	}
 	// The node must be able to finish at once. The burst grows its send buffer to megabytes, and it can write again only
 	// when a third of that is free. With a slow client, its own send timeout would expire first.
@@ -67,10 +54,9 @@ func (ex *exchange) gainsFromLargeBuffer() bool {
 	return !fitsAlready && rest <= grownBuffer
 }
 
-// reserveLargeBuffer takes a large buffer if less than a part of them is in use, and reports whether it did. loop.release
-// gives it back.
-func (e *Engine) reserveLargeBuffer(part float64) bool {
-	most := int64(math.Ceil(part * float64(e.opts.TotalMemory/16/grownBuffer)))
+// reserveLargeBuffer takes a large buffer if one is free, and reports whether it did. loop.release gives it back.
+func (e *Engine) reserveLargeBuffer() bool {
+	most := e.opts.TotalMemory / 16 / grownBuffer
 	if e.transfersTight.Load() || e.largeBuffers.Load() >= most {
 		return false
 	}

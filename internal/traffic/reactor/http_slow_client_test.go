@@ -13,8 +13,6 @@ func headOfLength(n int) string {
 	return fmt.Sprintf("HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n", n)
 }
 
-func headWith(field string) string { return "HTTP/1.1 200 OK\r\n" + field + "\r\n\r\n" }
-
 // oneLargeBuffer is the memory that allows a single large buffer.
 const oneLargeBuffer = 16 * grownBuffer
 
@@ -51,10 +49,7 @@ func TestSlowClientGetsALargeBufferIfThatFreesItsNode(t *testing.T) {
 	}{
 		{"5 MB", headOfLength(5_000_000), 0, true},
 		{"5 MB from a distant node", headOfLength(5_000_000), 20 * time.Millisecond, true},
-		{"an unknown length", unlimitedHead, 0, true},
-		{"events", headWith("Content-Type: text/event-stream; charset=utf-8"), 0, false},
-		{"a camera", headWith("Content-Type: multipart/x-mixed-replace;boundary=f"), 0, false},
-		{"a stream that is not to be buffered", headWith("X-Accel-Buffering: no"), 0, false},
+		{"an unknown length", unlimitedHead, 0, false},
 		{"a response that fits already", headOfLength(80_000), 0, false},
 		{"more than the node can finish at once", headOfLength(8_000_000), 0, false},
 		{"the start of a long download", longHead, 0, false},
@@ -104,19 +99,6 @@ func TestLargeBuffersAreLimitedAndGivenBack(t *testing.T) {
 		s.settle()
 		if _, third := download(); !first.closed || third.receiveBuffer != grownBuffer {
 			t.Errorf("after %s, its node's connection is closed: %v, and the next buffer has %d bytes; want true and %d", name, first.closed, third.receiveBuffer, grownBuffer)
-		}
-	}
-}
-
-func TestStreamsLeaveLargeBuffersForDownloads(t *testing.T) {
-	s := newLoopWithMemory(t, 2*oneLargeBuffer)
-	for _, c := range []struct {
-		head string
-		want bool
-	}{{unlimitedHead, true}, {unlimitedHead, false}, {headOfLength(5_000_000), true}} {
-		_, node := s.slowDownload(c.head, 0)
-		if s.pass(time.Second); (node.receiveBuffer == grownBuffer) != c.want {
-			t.Errorf("after %q, the buffer has %d bytes; want a large one: %v", c.head, node.receiveBuffer, c.want)
 		}
 	}
 }
