@@ -158,21 +158,24 @@ func TestReadersThatTakeNothingGoFirstWhenMemoryIsShort(t *testing.T) {
 	}
 }
 
-func TestDeadReadersLeaveRoomForABurst(t *testing.T) {
-	s := newLoopWithMemory(t, 4<<20)
-	var dead []*fakeFD
-	for !s.loop.engine.transfersTight.Load() {
-		client, _ := s.slowDownload(longHead, 0)
-		client.delivered = 1000
-		client.deliveredAt = s.kernel.now
-		dead = append(dead, client)
-		s.pass(measureEvery)
-	}
-	if s.loop.engine.transfersFull.Load() {
-		t.Fatal("the readers exceed the budget, want only half of it")
-	}
-	s.pass(deadAfter + time.Second)
-	if isTight := s.loop.engine.transfersTight.Load(); isTight || !dead[0].closed {
-		t.Errorf("over half of the budget is in use: %v, and the first reader is closed: %v; want false and true", isTight, dead[0].closed)
+func TestDeadReadersLeaveRoomForABurstUnlessLongPausesAreAllowed(t *testing.T) {
+	for timeout, wantClosed := range map[time.Duration]bool{time.Minute: true, 10 * time.Minute: false} {
+		s := newSessionLoop(t, func(s *setup) { s.listener.SendTimeout = timeout })
+		s.loop.engine.opts.TotalMemory = 4 << 20
+		var dead []*fakeFD
+		for !s.loop.engine.transfersTight.Load() {
+			client, _ := s.slowDownload(longHead, 0)
+			client.delivered = 1000
+			client.deliveredAt = s.kernel.now
+			dead = append(dead, client)
+			s.pass(measureEvery)
+		}
+		if s.loop.engine.transfersFull.Load() {
+			t.Fatal("the readers exceed the budget, want only half of it")
+		}
+		s.pass(deadAfter + time.Second)
+		if hasRoom := !s.loop.engine.transfersTight.Load(); hasRoom != wantClosed || dead[0].closed != wantClosed {
+			t.Errorf("send timeout %v: half of the budget is free: %v, and the first reader is closed: %v; want both %v", timeout, hasRoom, dead[0].closed, wantClosed)
+		}
 	}
 }

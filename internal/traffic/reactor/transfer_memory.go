@@ -19,8 +19,9 @@ import (
 // That counts the process's buffers twice, which allows for garbage.
 //
 //   - Above half of the budget, no level or window grows (conn_flow.go). Readers that seem dead lose their
-//     transfers, however long their send timeout is.
+//     transfers, unless their send timeout allows long pauses.
 //   - Above the budget, new uploads and downloads with a large Content-Length get a 503. Other requests pass.
+//     Readers that seem dead go until the rest fits, however long their send timeout is.
 //   - Above 9/8 of it, transfers are reset until they fit: paused ones first, then stalled ones that are unusually
 //     large, then the newest. One whose data is all on its way first gets a second to deliver it.
 
@@ -63,6 +64,8 @@ const (
 	// A reader that takes no data has paused after pausedAfter, and seems dead after deadAfter.
 	pausedAfter = 5 * time.Second
 	deadAfter   = 30 * time.Second
+	// usualSendTimeout is the default for HTTP.
+	usualSendTimeout = time.Minute
 
 	// A measurement takes about 2 µs for each transfer. The pause keeps that below 1 % of the time.
 	measureEvery     = 100 * time.Millisecond
@@ -141,12 +144,17 @@ func (l *loop) checkTransfers() {
 	if leastBudget := e.opts.TotalMemory / 8; all > leastBudget/2 && e.opts.MemoryInUse != nil {
 		budget = max(budget-e.opts.MemoryInUse()-e.heldBySockets(), leastBudget)
 	}
+	seemsDead := func(c *conn, t transfer) bool { return l.hasPaused(c, t, deadAfter) }
 	if all > budget/2 {
-		own = l.shedWhere(own, func(c *conn, t transfer) bool { return l.hasPaused(c, t, deadAfter) })
+		own = l.shedWhere(own, func(c *conn, t transfer) bool { return !c.mayPauseLong() && seemsDead(c, t) })
 		all = e.heldByTransfers()
 	}
-	if all > budget/8*9 {
-		l.shedTransfers(int64(float64(all-budget) / float64(all) * float64(own)))
+	if all > budget {
+		want := int64(float64(all-budget) / float64(all) * float64(own))
+		want = l.shedWhere(want, seemsDead)
+		if all > budget/8*9 {
+			l.shedTransfers(want)
+		}
 	}
 	e.transfersTight.Store(all > budget/2)
 	e.transfersFull.Store(all > budget)
@@ -219,6 +227,19 @@ func (l *loop) shedWhere(want int64, matches func(client *conn, t transfer) bool
 // hasPaused reports whether a transfer has waited for its reader for d. The time before it had data does not count.
 func (l *loop) hasPaused(client *conn, t transfer, d time.Duration) bool {
 	return l.now.Sub(t.since) >= d && l.pauseOfReader(client) >= d
+}
+
+// mayPauseLong reports whether a client's send timeout is longer than usual.
+func (c *conn) mayPauseLong() bool {
+	switch {
+	case c.exchange != nil:
+		return c.exchange.limits.send > usualSendTimeout
+	case c.tunnel != nil:
+		return c.tunnel.sendTimeout > coarsely(usualSendTimeout)
+	case c.state == multiplexing:
+		return c.stream.session.sendTimeout > usualSendTimeout
+	}
+	return false
 }
 
 // pauseOfReader returns for how long a blocked reader has taken no data, or 0 if the send timeout does not apply to it.
