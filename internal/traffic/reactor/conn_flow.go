@@ -101,9 +101,6 @@ func (l *loop) beginInflow(c *conn) {
 	if c.state == multiplexing { // it is always read at once, and its windows limit its streams
 		return
 	}
-	if c.sizing == largeBuffer { // for an upload; see holdResponse
-		return
-	}
 	tight := l.engine.transfersTight.Load()
 	roundTrip, locked := l.kernel.LockReceiveBuffer(c.fd, tight)
 	if !locked {
@@ -164,8 +161,8 @@ func (l *loop) limitUnsent(c *conn) {
 	if c.state == multiplexing && !c.toNode {
 		limit = min(limit, maxSessionUnsent)
 	}
-	if c.sizing == largeBuffer && c.holdsResponse() {
-		limit = grownBuffer
+	if c.holdsResponse() && !l.transfersCompete() && !l.engine.transfersTight.Load() {
+		limit = grownBuffer // lets a short upload end before the node begins to read
 	}
 	l.kernel.LimitUnsent(c.fd, limit)
 }

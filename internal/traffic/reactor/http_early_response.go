@@ -48,10 +48,7 @@ func (l *loop) holdResponse(ex *exchange, input []byte) bool {
 	default:
 		ex.headDeadline = never
 	}
-	if node.sizing != largeBuffer && l.engine.reserveLargeBuffer() {
-		node.sizing = largeBuffer // its send buffer lets a short upload end before the node begins to read
-		l.limitUnsent(node)
-	}
+	l.limitUnsent(node)
 	l.extendHold(ex)
 	return true
 }
@@ -106,6 +103,7 @@ func isReceipt(h *h1.Head, body []byte) bool {
 func (l *loop) endHold(ex *exchange) {
 	if ex.upload.early == responseHeld {
 		ex.upload.early = responseDue
+		l.limitUnsent(ex.node)
 	}
 	l.requeue(ex.node)
 }

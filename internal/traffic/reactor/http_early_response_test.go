@@ -86,16 +86,14 @@ func TestEarlyResponseWaitsForASlowUpload(t *testing.T) {
 	}
 }
 
-func TestUploadBehindAnEarlyResponseGetsALargeBufferIfOneIsFree(t *testing.T) {
-	for memory, want := range map[int64]bool{oneLargeBuffer: true, oneLargeBuffer / 2: false} {
+func TestUploadBehindAnEarlyResponseMayFillItsSendBufferBesideSlowDownloads(t *testing.T) {
+	for memory, want := range map[int64]bool{oneLargeBuffer: true, 2 * grownBuffer: false} {
 		s := newEarlyLoop(t)
 		s.loop.engine.opts.TotalMemory = memory
+		s.loop.engine.reserveLargeBuffer()
 		e := s.respondEarly(202, earlyBodySize)
 		if got := e.node.unsentLimit == grownBuffer; got != want {
 			t.Errorf("with %d bytes of memory, the socket takes %d unsent bytes; want a large buffer: %v", memory, e.node.unsentLimit, want)
-		}
-		if e.makeRoom(earlyBodySize); s.loop.engine.largeBuffers.Load() != 0 {
-			t.Error("a large buffer is still reserved after the upload")
 		}
 	}
 }
