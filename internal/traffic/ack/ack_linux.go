@@ -34,8 +34,11 @@ func Silence(fd int, keepIdle time.Duration) time.Duration {
 func silenceOf(i *unix.TCPInfo, keepIdle time.Duration) time.Duration {
 	quiet := time.Duration(min(i.Last_ack_recv, i.Last_data_recv)) * time.Millisecond
 	switch {
-	case i.Retransmits > 0: // the connection may have been idle before
-		return min(quiet, minTimeout<<min(i.Retransmits, 16))
+	case i.Retransmits > 0:
+		// The connection may have been idle for up to keepIdle before. The number of retransmissions does not rule
+		// that out, because each "host unreachable" undoes their backoff. So a long silence excludes that time.
+		withoutIdle := max(quiet-keepIdle, keepIdle)
+		return min(quiet, withoutIdle, minTimeout<<min(i.Retransmits, 16))
 	case i.Probes > 0: // probes of a closed window can be minutes apart, so the last one may have just been sent
 		return max(min(quiet-keepIdle, keepIdle*time.Duration(i.Probes)), 0)
 	}

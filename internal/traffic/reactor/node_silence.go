@@ -12,8 +12,7 @@ import (
 // needs no check and no verdict, so it also covers a node that was removed, has another address now, or keeps its keys.
 
 const (
-	// maxSilence is how long a connection may go unacknowledged. Because the kernel's retransmissions of data are far apart
-	// by then, an outage of half that time can suffice.
+	// maxSilence is how long a connection may go unacknowledged.
 	maxSilence = 25 * time.Second
 	// lostSilence replaces maxSilence for a request that can be retried, if its node has lost its connections. Any
 	// other request could only fail, although a machine that has merely paused would still complete it.
