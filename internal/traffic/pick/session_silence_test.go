@@ -101,3 +101,22 @@ func TestSessionTriesAnotherNodeBeforeItsWaitInAnOutageEnds(t *testing.T) {
 	r.QueuedAt = now - mono.Time(4*time.Second)
 	begin(t, p, k, r, other, core.WhyPanic)
 }
+
+func TestSessionTriesAnotherNodeInAnOutageIfTheQueueIsFull(t *testing.T) {
+	const own, other = 0, 1
+	p, _ := sessionPool(t, core.NewKeysAuto, equal(2)...)
+	p.RecentlyUp = true
+	p.Settings.QueueLen = 10
+	p.Settings.QueueTimeout = 5 * time.Second
+	p.Settings.MaxTries = 3
+	kill(p, own, other)
+	p.Seal()
+	k := cookieOf(p, own, 1)
+	r := &pick.Request{}
+	a := begin(t, p, k, r, own, core.WhyPanic)
+	pick.Finish(p, &a, &core.Outcome{Stage: core.StageConnect, Fault: core.FaultRefused}, replays[post], r, now)
+	p.Live.Waiting.Store(9)
+	refused(t, p, k, r, core.RefusedEmpty)
+	p.Live.Waiting.Store(10)
+	begin(t, p, k, r, other, core.WhyPanic)
+}
