@@ -112,7 +112,11 @@ func (p *pool) othersOf(n *node) outage.Others {
 	if p.fitter == nil {
 		return outage.Others{}
 	}
-	return p.fitter[p.failingFitness(n)]
+	fitness := p.failingFitness(n)
+	if fitness == outage.Connects && !p.hasOwners() {
+		fitness = outage.Responds // a failed database makes some checks time out, and others return an error
+	}
+	return p.fitter[fitness]
 }
 
 // hasFailedForGood reports whether n has lost its keys, or would have if another node could take them.

@@ -325,3 +325,14 @@ func TestSessionsLeaveAFlappingNodeButNotAFlappingNetwork(t *testing.T) {
 		s.want(flapping+": sessions leave in a silence after the recovery", flap(2), false)
 	}
 }
+
+func TestSessionsStayIfOneCheckTimesOutAndTheOthersFail(t *testing.T) {
+	s := standalone(t, cacheConfig("ab", withSessions, withDefaultTimes))
+	for range 60 {
+		s.deliverCheck("a", core.ProbeResult{Connected: true, Reason: "timeout"})
+		s.deliverCheck("b", checkGets404)
+		s.run(time.Second)
+	}
+	s.want("a keeps its sessions", s.node("a").KeepsSessions, true)
+	s.want("a has lost its connections", s.node("a").Live.IsLost(), false)
+}

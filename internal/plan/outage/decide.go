@@ -20,6 +20,7 @@ import (
 //  4. Rooms stay while the node serves their connections, and then for the pool's grace.
 //  5. No grace runs while no other node could take over. When the first one returns, at least returnTime of it is left.
 //     Any node of a higher [Fitness] can take over. For rooms, so can a fallback pool.
+//     Sessions leave a node that accepts connections only for one that is in service.
 //  6. Open connections are closed if the node has lost its sessions or rooms, and responds to nothing for lostAfter.
 //     They are also closed if only rule 5 protects them, and their clients could use a fallback pool.
 //     Whatever the verdict, the engine ends a connection that its machine has long stopped acknowledging.
