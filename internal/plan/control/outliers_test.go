@@ -200,6 +200,20 @@ func TestOverloadRecallsAnEjectedNodeOnlyWithoutAHardLimit(t *testing.T) {
 	}
 }
 
+func TestEjectionOfAnOwnerGrowsIfAnotherNodeCanTakeOver(t *testing.T) {
+	for nodes, grows := range map[string]bool{"ab": true, "a": false} {
+		s := standalone(t, roomsConfig(nodes, withDefaultTimes, func(p *core.Pool) {
+			p.Health.Kind = core.HealthNone
+			p.Health.Eject = 10 * time.Second
+		}))
+		for range 2 {
+			s.node("a").Live.ConnectFail.Add(1)
+			s.run(11 * time.Second)
+		}
+		s.want(nodes+": unhealthy 11 s after the second failure", s.node("a").Health == core.Unhealthy, grows)
+	}
+}
+
 func TestEjectionForFailedConnectionsDoesNotGrow(t *testing.T) {
 	s := standalone(t, cacheConfig("ab", withDefaultTimes, func(p *core.Pool) {
 		p.Health.Kind = core.HealthNone
