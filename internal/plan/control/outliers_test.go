@@ -247,3 +247,22 @@ func TestLongEjectionEndsWhenNothingElseCanServe(t *testing.T) {
 		s.want("TakesKeys once the other node has failed", s.node("a").TakesKeys, fallback == "")
 	}
 }
+
+func TestLongEjectionInAPoolOfSessionsEndsOnlyIfThePoolRefuses(t *testing.T) {
+	for _, refuses := range []bool{false, true} {
+		s := standalone(t, cacheConfig("ab", withSessions, withDefaultTimes, func(p *core.Pool) {
+			p.Health.Kind = core.HealthNone
+			p.Health.Burst = 5
+			p.Health.Eject = 10 * time.Second
+			p.Settings.RefuseUnhealthy = refuses
+		}))
+		for range 2 {
+			s.respond("b", core.Succeeded)
+			s.respond("a", core.Failed)
+			s.run(12 * time.Second)
+		}
+		s.refuseRequest("b")
+		s.run(time.Second)
+		s.want("TakesKeys once the other node has failed", s.node("a").TakesKeys, refuses)
+	}
+}
