@@ -343,7 +343,8 @@ func (n *network) Silence(fd int32) time.Duration {
 	const keepAlive = 15
 	seconds := 0.0
 	if node := s.process.node; s.lostAt > 0 {
-		seconds = n.now - s.lostAt
+		unacknowledged := n.now - min(s.lostAt, node.silentAt)
+		seconds = min(n.now-s.lostAt, max(unacknowledged-keepAlive, keepAlive)) // as in package ack
 	} else if node.silent > 0 {
 		seconds = max(n.now-node.silentAt-keepAlive, 0)
 	}
