@@ -5,6 +5,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
+	"roost/internal/plan/outage"
 	"roost/internal/plan/outlier"
 )
 
@@ -24,6 +25,7 @@ func (w *World) judgeOutliers(now mono.Time, p *pool) {
 			up := p.view.Nodes[n.ref].AdminState == core.AdminUp
 			n.outlier.Out = n.health.State == core.Unhealthy || !up
 			n.outlier.Ejected = n.isEjectedForResponses() && up
+			n.outlier.LateChecks = n.outage.Fitness() == outage.Connects
 			p.outliers.Collect(&n.outlier, n.live, now)
 			w.judged = append(w.judged, &n.outlier)
 		} else {

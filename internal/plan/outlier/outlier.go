@@ -91,6 +91,8 @@ type Node struct {
 	Out bool
 	// Ejected is set together with Out if the only reason is the node's responses.
 	Ejected bool
+	// LateChecks is set by the caller while the node accepts its checks, but does not answer them in time.
+	LateChecks bool
 
 	wasOut    bool
 	failing   bool      // its errors stand out
@@ -158,7 +160,8 @@ func (p *Pool) Judge(nodes []*Node, now mono.Time) {
 	}
 	p.budget = budgetOf(nodes)
 	for _, n := range nodes {
-		if mayRestart := n.Out && !n.Ejected && !n.wasOut; mayRestart {
+		stillRuns := n.Ejected || n.LateChecks
+		if mayRestart := n.Out && !n.wasOut && !stillRuns; mayRestart {
 			p.forgetKeysOf(n, nodes)
 		}
 		p.budget.count(n, -1)

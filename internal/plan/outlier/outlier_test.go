@@ -489,10 +489,15 @@ func TestFewFailingSessionsAreNamedAndDoNotConvictTheirNode(t *testing.T) {
 }
 
 func TestColdStartsAfterAnOutageAreNoSlowness(t *testing.T) {
-	for wasOut, suspected := range map[bool]bool{true: false, false: true} {
+	for name, c := range map[string]struct{ out, lateChecks, suspected bool }{
+		"restarted":               {out: true},
+		"in service":              {suspected: true},
+		"too slow for its checks": {out: true, lateChecks: true, suspected: true},
+	} {
 		f := newFarm(1, 600)
 		f.run(120, healthy)
-		f.nodes[0].Out = wasOut
+		f.nodes[0].Out = c.out
+		f.nodes[0].LateChecks = c.lateChecks
 		f.tick()
 		f.nodes[0].Out = false
 		warm := map[int]bool{}
@@ -502,8 +507,8 @@ func TestColdStartsAfterAnOutageAreNoSlowness(t *testing.T) {
 			return cold
 		}
 		f.run(20, when(isCold, core.Succeeded, 10*quick))
-		if got := f.evidence[0] != ""; got != suspected {
-			t.Errorf("out of service before: %v; suspected: %v, want %v", wasOut, got, suspected)
+		if got := f.evidence[0] != ""; got != c.suspected {
+			t.Errorf("%s: suspected = %v, want %v", name, got, c.suspected)
 		}
 	}
 }
