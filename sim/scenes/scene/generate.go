@@ -36,6 +36,9 @@ const FirstCut = 1_000_000
 // Generate returns the scene with a number.
 func Generate(id uint64) Scene {
 	d := dice{rand.New(rand.NewPCG(id, 1))}
+	if id >= FirstSeries {
+		return d.drawSeries(id)
+	}
 	if id >= FirstOverlap {
 		return d.drawOverlap(id)
 	}

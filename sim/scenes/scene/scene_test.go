@@ -31,6 +31,16 @@ func TestGeneratorDrawsEveryKindAndEvent(t *testing.T) {
 	}
 }
 
+func TestEverySeriesEndsInTimeToWatchTheRecovery(t *testing.T) {
+	for id := uint64(FirstSeries); id < FirstSeries+400; id++ {
+		events := Generate(id).Events
+		endsLate := func(e Event) bool { return e.At+e.For > lastFaultEnd }
+		if len(events) == 0 || slices.ContainsFunc(events, endsLate) {
+			t.Errorf("scene %d has the faults %+v, want some, and none after %v s", id, events, lastFaultEnd)
+		}
+	}
+}
+
 func TestReduceKeepsOnlyWhatIsNeeded(t *testing.T) {
 	s := Scene{Balancers: 3, InFlight: 4, Retries: 1, Noise: 1, Events: []Event{{Action: Add}, {Action: Hang}, {Action: Burst}}}
 	got := Reduce(s, func(s Scene) bool { return s.InFlight > 0 && slices.Contains(s.Events, Event{Action: Hang}) })
