@@ -2,7 +2,6 @@ package services
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"roost/internal/core"
@@ -13,33 +12,31 @@ import (
 // A program that is being stopped may finish its open requests. The supervisor infers them from the kernel's
 // timestamps, which miss a request that follows the last response within milliseconds. Behind a pool, the engine knows them.
 
-// quietReports is the number of intervals without an open request after which the reports end.
-const quietReports = 5
-
-// reportOpenRequests keeps telling the supervisor that requests wait for a replaced program, until none does.
-func (s *Services) reportOpenRequests(ctx context.Context, id core.ServiceID, l *core.LocalNode) {
-	var reported mono.Time
-	for quiet := 0; quiet < quietReports; quiet++ {
+// reportOpenRequests keeps telling the supervisor for which replaced programs requests wait, until ctx is done.
+func (s *Services) reportOpenRequests(ctx context.Context) {
+	ticker := time.NewTicker(protocol.OpenRequestsEvery)
+	defer ticker.Stop()
+	for {
+		now, _ := mono.Read()
+		for _, id := range s.awaitedSince(now.Add(-protocol.OpenRequestsEvery)) {
+			s.Client().NoteOpenRequests(ctx, id) // if that fails, the timestamps still apply
+		}
 		select {
 		case <-ctx.Done():
 			return
-		case <-time.After(protocol.OpenRequestsEvery):
-		}
-		if at := l.ReplacedAwaitedAt.Load(); at > max(reported, l.Replaced.Load()) {
-			s.Client().NoteOpenRequests(ctx, id) // if that fails, the timestamps still apply
-			reported = at
-			quiet = 0
+		case <-ticker.C:
 		}
 	}
 }
 
-// resumeReports continues the reports that have ended with the previous watch, because this process keeps its open requests.
-func (s *Services) resumeReports(ctx context.Context, reports *sync.WaitGroup) {
+// awaitedSince returns the services for whose replaced programs a request has waited after t.
+func (s *Services) awaitedSince(t mono.Time) (ids []core.ServiceID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for id, l := range s.locals {
-		if !l.diverted.IsZero() {
-			reports.Go(func() { s.reportOpenRequests(ctx, id, &l.LocalNode) })
+		if l.ReplacedAwaitedAt.Load() > max(t, l.Replaced.Load()) {
+			ids = append(ids, id)
 		}
 	}
+	return ids
 }

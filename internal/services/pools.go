@@ -1,12 +1,10 @@
 package services
 
 import (
-	"context"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
@@ -89,7 +87,7 @@ func getsRawTCP(cfg *core.Config, id core.ServiceID) bool {
 
 // noteDiverted makes the engine give up its connections to a program that is being stopped. Call it once
 // new connections reach the next program.
-func (s *Services) noteDiverted(ctx context.Context, reports *sync.WaitGroup, status *protocol.Status) {
+func (s *Services) noteDiverted(status *protocol.Status) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l := s.locals[status.ID]
@@ -99,9 +97,6 @@ func (s *Services) noteDiverted(ctx context.Context, reports *sync.WaitGroup, st
 	l.diverted = status.Diverted
 	now, offset := mono.Read()
 	l.Replaced.Store(min(offset.FromUnixNano(status.Diverted.UnixNano()), now))
-	if id := status.ID; status.Pooled {
-		reports.Go(func() { s.reportOpenRequests(ctx, id, &l.LocalNode) })
-	}
 }
 
 // Nodes returns a listing of service instances for each pool in cfg that uses a local service. It

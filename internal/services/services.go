@@ -356,6 +356,7 @@ func (s *Services) watch(ctx context.Context) error {
 	defer helpers.Wait()
 	helpers.Go(func() { s.retryBlocked(ctx) })
 	helpers.Go(func() { s.followLoad(ctx) })
+	helpers.Go(func() { s.reportOpenRequests(ctx) })
 	for ctx.Err() == nil {
 		err := s.Client().Watch(ctx, func(e protocol.Event) {
 			if e.Log != nil {
@@ -364,7 +365,7 @@ func (s *Services) watch(ctx context.Context) error {
 			}
 			s.note(*e.Service)
 			a.follow(ctx, *e.Service)
-			s.noteDiverted(ctx, &helpers, e.Service)
+			s.noteDiverted(e.Service)
 		})
 		if ctx.Err() != nil {
 			break
@@ -454,10 +455,11 @@ func (s *Services) Leave() {
 		s.o.Go("replaced programs", func(ctx context.Context) error {
 			var reports sync.WaitGroup
 			defer reports.Wait()
-			s.resumeReports(ctx, &reports)
+			// This process keeps its open requests.
+			reports.Go(func() { s.reportOpenRequests(ctx) })
 			client.Watch(ctx, func(e protocol.Event) { // if the supervisor exits, the next one stops the programs
 				if e.Service != nil {
-					s.noteDiverted(ctx, &reports, e.Service)
+					s.noteDiverted(e.Service)
 				}
 			})
 			return nil
