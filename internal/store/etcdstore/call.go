@@ -41,8 +41,7 @@ func (d *database) call(ctx context.Context, doing string, request func(context.
 			return d.storeError(ctx, doing, err)
 		}
 		_, answered := errors.AsType[*failure](err)
-		_, hadAnswer := errors.AsType[*failure](why)
-		if answered || why == nil || (!hadAnswer && isTimeout(why)) {
+		if answered || why == nil || isLocalTimeout(why) {
 			why = err
 		}
 		if hasMessage(err, noLeader) {

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net"
 	"net/http"
 	"strings"
 
@@ -84,6 +85,12 @@ func isTimeout(err error) bool {
 	}
 	return f.status == http.StatusRequestTimeout || f.status == http.StatusGatewayTimeout ||
 		strings.HasSuffix(f.message, context.DeadlineExceeded.Error()) // etcd 3.4's form, with status 500
+}
+
+// isLocalTimeout reports whether an attempt, its dial or its TLS handshake has timed out without a response from etcd.
+func isLocalTimeout(err error) bool {
+	e, ok := errors.AsType[net.Error](err)
+	return errors.Is(err, context.DeadlineExceeded) || (ok && e.Timeout())
 }
 
 // isUnavailable reports whether the member is unreachable or temporarily unable to serve.

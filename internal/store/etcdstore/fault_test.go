@@ -5,6 +5,7 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
@@ -265,12 +266,15 @@ func TestMissingGatewayIsReported(t *testing.T) {
 func TestTimeoutOfTheFirstTryDoesNotHideALaterError(t *testing.T) {
 	t.Parallel()
 	d := openAt(t, etcdtest.Start(t).URL())
-	tries := 0
-	err := d.call(t.Context(), "read", func(context.Context) error {
-		if tries++; tries == 1 {
-			return context.DeadlineExceeded
-		}
-		return errors.New("unknown certificate authority")
-	})
-	wantError(t, err, store.Unavailable, "certificate")
+	handshakeTimeout := &url.Error{Op: "Post", URL: "https://etcd", Err: os.ErrDeadlineExceeded}
+	for _, timeout := range []error{context.DeadlineExceeded, handshakeTimeout} {
+		tries := 0
+		err := d.call(t.Context(), "read", func(context.Context) error {
+			if tries++; tries == 1 {
+				return timeout
+			}
+			return errors.New("unknown certificate authority")
+		})
+		wantError(t, err, store.Unavailable, "certificate")
+	}
 }
