@@ -21,8 +21,9 @@ func TestPromisesHold(t *testing.T) {
 		t.Fatal(err)
 	}
 	// These have found faults: a long ejection in an empty pool, a dead machine that seemed to serve, one that
-	// kept its keys beside nodes that were too slow for their checks, and a second rest for old errors.
-	for _, id := range []uint64{2031508, 2030804, 2051995, 2061569} {
+	// kept its keys beside nodes that were too slow for their checks, a second rest for old errors, and long ejections
+	// of nodes that already served their sessions and tenants.
+	for _, id := range []uint64{2031508, 2030804, 2051995, 2061569, 2110474, 2110784} {
 		scenes = append(scenes, scene.Generate(id))
 	}
 	check := func(s scene.Scene) ([]play.Violation, error) {

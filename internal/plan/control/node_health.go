@@ -121,6 +121,11 @@ func (h *nodeHealth) noteListeners(passive *health.Passive) {
 	}
 }
 
+// noteService lets good responses end a long ejection. passive must not have been adjusted.
+func (h *nodeHealth) noteService(now mono.Time, settings *core.HealthSettings, passive health.Passive) {
+	h.health.NoteService(settings, now, passive)
+}
+
 // judgeRequests applies the requests of one tick. silent is the result of pool.adjustPassive.
 func (h *nodeHealth) judgeRequests(now mono.Time, settings *core.HealthSettings, passive health.Passive, silent bool) {
 	wasUnhealthy := h.health.State == core.Unhealthy

@@ -248,6 +248,52 @@ func TestLongEjectionEndsWhenNothingElseCanServe(t *testing.T) {
 	}
 }
 
+func TestLongEjectionEndsOnceTheNodeHasServedWithoutAFailure(t *testing.T) {
+	for name, c := range map[string]struct {
+		traffic func(live *core.Live, second int)
+		returns bool
+	}{
+		"good responses": {func(live *core.Live, _ int) { live.Requests.Add(3) }, true},
+		"no requests":    {func(*core.Live, int) {}, false},
+		"one good response": {func(live *core.Live, second int) {
+			if second == 0 {
+				live.Requests.Add(1)
+			}
+		}, false},
+		"an error every 8 s": {func(live *core.Live, second int) {
+			live.Requests.Add(3)
+			if second%8 == 7 {
+				live.Errors.Add(1)
+			}
+		}, false},
+		"streams that are cut off": {func(live *core.Live, _ int) {
+			live.Requests.Add(1)
+			live.Aborted.Add(1)
+		}, false},
+	} {
+		s := standalone(t, cacheConfig("ab", withSessions, withDefaultTimes, func(p *core.Pool) {
+			p.Health.Kind = core.HealthNone
+			p.Health.Burst = 5
+			p.Health.Eject = 10 * time.Second
+		}))
+		for _, ejection := range []time.Duration{11 * time.Second, 21 * time.Second, 0} { // the third lasts 40 s
+			s.respond("b", core.Succeeded)
+			s.respond("a", core.Failed)
+			s.run(ejection)
+		}
+		for second := range 30 {
+			c.traffic(s.node("a").Live, second)
+			s.run(time.Second)
+			if second == 8 {
+				s.want(name+": TakesKeys after 9 s", s.node("a").TakesKeys, false)
+			}
+			if second == 11 || second == 29 {
+				s.want(fmt.Sprintf("%s: TakesKeys after %d s", name, second+1), s.node("a").TakesKeys, c.returns)
+			}
+		}
+	}
+}
+
 func TestLongEjectionInAPoolOfSessionsEndsOnlyIfThePoolRefuses(t *testing.T) {
 	for _, refuses := range []bool{false, true} {
 		s := standalone(t, cacheConfig("ab", withSessions, withDefaultTimes, func(p *core.Pool) {

@@ -2,8 +2,8 @@
 //
 // A dead node always has a Reason. It recovers when its probes succeed or, if it has no probes, on
 // probation, but never before its ejection ends. An ejection lasts cfg.Eject, and up to 32 times as
-// long if the node keeps failing. The exceptions are Readmit, Passive.NoBackoff, and the first ejection for a failed
-// connection, which ends as soon as probes show that the node accepts connections.
+// long if the node keeps failing. The exceptions are Readmit, NoteService, Passive.NoBackoff, and the first ejection
+// for a failed connection, which ends as soon as probes show that the node accepts connections.
 //
 // Times must come from a monotonic clock. Callers must call Tick regularly; otherwise ejections do
 // not end and slow start does not advance.
@@ -30,6 +30,7 @@ type Node struct {
 	errorsInRow      uint64 // consecutive bad responses
 	ejections        int    // recent ejections, at most maxDoublings
 	ejectedUntil     mono.Time
+	servesSince      mono.Time // the first of the good responses since its last failure, during an ejection; 0 if none
 	returnedAt       mono.Time // when slow start began; 0 if it never did
 
 	reported struct { // state at the last call of changed
@@ -141,6 +142,20 @@ func (n *Node) RequestsEnded(cfg *core.HealthSettings, now mono.Time, p Passive)
 		n.ejections = min(n.ejections, max(earlier, 1))
 	}
 	return n.changed(cfg, now)
+}
+
+// NoteService records the request outcomes of an ejected node. Its sessions and rooms may still use it, as may any
+// request while no node is healthy. Once it has served those for cfg.Eject without a failure, its ejection expires.
+func (n *Node) NoteService(cfg *core.HealthSettings, now mono.Time, p Passive) {
+	switch {
+	case n.State != core.Unhealthy || p.ConnectFail+p.Broken+p.Errors > 0:
+		n.servesSince = 0
+	case p.Good <= p.Aborted: // clients also leave the streams of a dead node
+	case n.servesSince == 0:
+		n.servesSince = now
+	case now.Sub(n.servesSince) >= cfg.Eject:
+		n.ExpireEjection(now)
+	}
 }
 
 func reason(p Passive, what string) string { return strings.TrimSuffix(what+": "+p.LastReason, ": ") }
