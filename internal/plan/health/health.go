@@ -23,12 +23,12 @@ type Node struct {
 	State       core.Health
 	OnProbation bool      // it is Checking after a failure, not because it is new or restarted
 	Passing     bool      // it has become healthy by its probes, and has not been Failing since
+	ejections   int8      // recent ejections, at most maxDoublings; here it fills padding
 	Reason      string    // why the node is unhealthy, degraded or on probation; empty if healthy
 	Since       mono.Time // time of the last verdict change; 0 if none
 
 	passes, failures int    // consecutive probe results
 	errorsInRow      uint64 // consecutive bad responses
-	ejections        int    // recent ejections, at most maxDoublings
 	ejectedUntil     mono.Time
 	servesSince      mono.Time // the first of the good responses since its last failure, during an ejection; 0 if none
 	returnedAt       mono.Time // when slow start began; 0 if it never did

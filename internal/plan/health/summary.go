@@ -19,12 +19,12 @@ type Summary struct {
 
 // Summarize describes a node that is unhealthy.
 func (n *Node) Summarize(now mono.Time) Summary {
-	return Summary{Reason: n.Reason, Age: now.Sub(n.Since), EjectionLeft: max(n.ejectedUntil.Sub(now), 0), Ejections: n.ejections,
+	return Summary{Reason: n.Reason, Age: now.Sub(n.Since), EjectionLeft: max(n.ejectedUntil.Sub(now), 0), Ejections: int(n.ejections),
 		Passes: n.passes, Failures: n.failures}
 }
 
 // Restore returns the node that s describes.
 func (s *Summary) Restore(now mono.Time) Node {
-	return Node{State: core.Unhealthy, Reason: s.Reason, Since: now.Add(-s.Age), ejectedUntil: now.Add(s.EjectionLeft), ejections: s.Ejections,
+	return Node{State: core.Unhealthy, Reason: s.Reason, Since: now.Add(-s.Age), ejectedUntil: now.Add(s.EjectionLeft), ejections: int8(s.Ejections),
 		passes: s.Passes, failures: s.Failures}
 }
