@@ -48,7 +48,9 @@ type field struct {
 }
 
 // fieldsOf lists the fields of the struct typ at any depth, except those with the name "-".
-func fieldsOf(typ reflect.Type, parent field) (fields []field) {
+func fieldsOf(typ reflect.Type, parent field) []field { return appendFields(nil, typ, parent) }
+
+func appendFields(fields []field, typ reflect.Type, parent field) []field {
 	for i := range typ.NumField() {
 		sf := typ.Field(i)
 		f := parseTag(sf)
@@ -64,7 +66,7 @@ func fieldsOf(typ reflect.Type, parent field) (fields []field) {
 			fields = append(fields, f)
 		}
 		if nested {
-			fields = append(fields, fieldsOf(inner, f)...)
+			fields = appendFields(fields, inner, f)
 		}
 	}
 	return fields
