@@ -94,6 +94,7 @@ func playRestarts(t *testing.T, s stableSource) {
 		return !slices.ContainsFunc(tenants.Moves.Nodes, func(n core.NodeLoad) bool { return n.Groups == 0 })
 	})
 
+	const adviceForTenants = "roost nodes down --pool tenants"
 	play := func(ip string, states ...string) {
 		for _, state := range states {
 			s.set(ip, state)
@@ -101,7 +102,7 @@ func playRestarts(t *testing.T, s stableSource) {
 			if state == podTerminating {
 				continue
 			}
-			b.awaitInStatus(t, "roost nodes down --pool tenants")
+			b.awaitInStatus(t, adviceForTenants)
 			if got := nodeOf("tenants", slices.Index(homes["tenants"], ip)); got != "" {
 				t.Errorf("while %s is %s, its tenant reached %s; want an error", ip, state, got)
 			}
@@ -109,6 +110,13 @@ func playRestarts(t *testing.T, s stableSource) {
 		<-time.After(2 * time.Second) // the length of the failure, in which the planner takes several steps
 		s.set(ip, podReady)
 		awaitServing(t, b, 3)
+		// The warning ends with the planner's next step. Until then, it would pass for that of the next failure.
+		waittest.Until(t, func() string {
+			if out, _, _ := b.roost(t, "status"); strings.Contains(out, adviceForTenants) {
+				return fmt.Sprintf("after the return of %s, roost status still has %q:\n%s", ip, adviceForTenants, out)
+			}
+			return ""
+		})
 	}
 	play(nodes[0], podStarting)
 	for _, ip := range nodes {
