@@ -83,40 +83,39 @@ func TestSentRequestDialsAnewIfNoOtherTestsItsSilentNode(t *testing.T) {
 	}
 }
 
-func TestSessionTriesAnotherNodeBeforeItsWaitInAnOutageEnds(t *testing.T) {
+func TestSessionWaitsForItsOwnNodeInAnOutage(t *testing.T) {
 	const own, other = 0, 1
-	p, _ := sessionPool(t, core.NewKeysAuto, equal(2)...)
-	p.RecentlyUp = true
-	p.Settings.QueueLen = 10
-	p.Settings.QueueTimeout = 5 * time.Second
-	p.Settings.MaxTries = 3
-	kill(p, own, other)
-	p.Seal()
-	k := cookieOf(p, own, 1)
-	r := &pick.Request{}
-	a := begin(t, p, k, r, own, core.WhyPanic)
-	pick.Finish(p, &a, &core.Outcome{Stage: core.StageConnect, Fault: core.FaultRefused}, replays[post], r, now)
-	r.QueuedAt = now - mono.Time(3*time.Second)
-	refused(t, p, k, r, core.RefusedEmpty)
-	r.QueuedAt = now - mono.Time(4*time.Second)
-	begin(t, p, k, r, other, core.WhyPanic)
-}
-
-func TestSessionTriesAnotherNodeInAnOutageIfTheQueueIsFull(t *testing.T) {
-	const own, other = 0, 1
-	p, _ := sessionPool(t, core.NewKeysAuto, equal(2)...)
-	p.RecentlyUp = true
-	p.Settings.QueueLen = 10
-	p.Settings.QueueTimeout = 5 * time.Second
-	p.Settings.MaxTries = 3
-	kill(p, own, other)
-	p.Seal()
-	k := cookieOf(p, own, 1)
-	r := &pick.Request{}
-	a := begin(t, p, k, r, own, core.WhyPanic)
-	pick.Finish(p, &a, &core.Outcome{Stage: core.StageConnect, Fault: core.FaultRefused}, replays[post], r, now)
-	p.Live.Waiting.Store(9)
-	refused(t, p, k, r, core.RefusedEmpty)
-	p.Live.Waiting.Store(10)
-	begin(t, p, k, r, other, core.WhyPanic)
+	for name, c := range map[string]struct {
+		waited time.Duration
+		queued int64
+		waits  bool
+	}{
+		"not before its first wait":   {0, 1, false},
+		"once it has waited":          {3 * time.Second, 9, true},
+		"not at the end of its time":  {4 * time.Second, 1, false},
+		"not while the queue is full": {time.Second, 10, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p, _ := sessionPool(t, core.NewKeysAuto, equal(2)...)
+			p.RecentlyUp = true
+			p.Settings.QueueLen = 10
+			p.Settings.QueueTimeout = 5 * time.Second
+			p.Settings.MaxTries = 3
+			kill(p, own, other)
+			p.Seal()
+			k := cookieOf(p, own, 1)
+			r := &pick.Request{}
+			a := begin(t, p, k, r, own, core.WhyPanic)
+			pick.Finish(p, &a, &core.Outcome{Stage: core.StageConnect, Fault: core.FaultRefused}, replays[post], r, now)
+			if c.waited > 0 {
+				r.QueuedAt = now - mono.Time(c.waited)
+			}
+			p.Live.Waiting.Store(c.queued)
+			if c.waits {
+				refused(t, p, k, r, core.RefusedEmpty)
+			} else {
+				begin(t, p, k, r, other, core.WhyPanic)
+			}
+		})
+	}
 }

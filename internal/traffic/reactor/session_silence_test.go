@@ -268,26 +268,29 @@ func TestSessionSkipsADeadMachineWhileNoNodeIsHealthy(t *testing.T) {
 	}
 }
 
-// The first node that returns from a restart of the whole pool would otherwise get every session.
-func TestSessionWaitsForItsOwnNodeInAShortOutage(t *testing.T) {
-	for isShort, dials := range map[bool]int{true: 1, false: 2} {
-		s := newLoopWithSession(t, func(set *setup) {
-			set.pool.QueueLen = 8
-			set.pool.QueueTimeout = 5 * time.Second
-		}, oneNode, otherNode)
-		s.changePool(func(p *core.PoolView) {
-			p.RecentlyUp = isShort
-			for i := range p.Nodes {
-				p.Nodes[i].Health = core.Unhealthy
-				p.Nodes[i].EffectiveWeight = 0
-			}
-		})
-		s.dialsHang = true
-		s.client(1<<20, getRequest)
-		s.node(0).finishConnect(syscall.ECONNREFUSED)
-		s.settle()
-		if len(s.dialled) != dials || len(s.records) > 0 {
-			t.Errorf("short outage %v: %d dials and %d ended requests after the refusal, want %d and 0", isShort, len(s.dialled), len(s.records), dials)
+// The first node that returns from a restart of the whole pool would otherwise get every waiting request.
+func TestWaitingSessionTriesOnlyItsOwnNodeInAShortOutage(t *testing.T) {
+	s := newLoopWithSession(t, func(set *setup) {
+		set.pool.QueueLen = 8
+		set.pool.QueueTimeout = 5 * time.Second
+	}, oneNode, otherNode)
+	s.changePool(func(p *core.PoolView) {
+		p.RecentlyUp = true
+		for i := range p.Nodes {
+			p.Nodes[i].Health = core.Unhealthy
+			p.Nodes[i].EffectiveWeight = 0
 		}
+	})
+	s.dialsHang = true
+	s.client(1<<20, getRequest)
+	for dial, isOwn := range []bool{true, false, true, true, true} {
+		if got := s.live().InFlight.Load() == 1; got != isOwn || len(s.dialled) != dial+1 {
+			t.Fatalf("dial %d of %d goes to the session's node: %v, want %v", dial+1, len(s.dialled), got, isOwn)
+		}
+		s.node(dial).finishConnect(syscall.ECONNREFUSED)
+		s.run(500*time.Millisecond, nil)
+	}
+	if len(s.records) > 0 {
+		t.Errorf("%d requests have ended, want the only one to wait", len(s.records))
 	}
 }
