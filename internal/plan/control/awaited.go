@@ -3,6 +3,7 @@ package control
 import (
 	"net/netip"
 	"slices"
+	"strings"
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
@@ -84,7 +85,7 @@ func (w *World) isWorthAwaiting(now mono.Time, p *pool, n *node, t *core.Table) 
 // mayReturn reports whether a source of the pool could list a node again under its name. A node that an operator has
 // removed does not return. Nor need one that has only an address, because each rollout may bring new ones. n may be nil.
 func mayReturn(conf *core.Pool, id core.NodeID, n *node) bool {
-	if _, err := netip.ParseAddrPort(string(id)); err == nil {
+	if spellsAddress(id) {
 		return false
 	}
 	cameFrom := func(source string) bool { return slices.Contains(n.sources, source) }
@@ -96,6 +97,20 @@ func mayReturn(conf *core.Pool, id core.NodeID, n *node) bool {
 		kind, _ := sourcekind.Lookup(s.Scheme)
 		return kind.GivesNames && cameFrom(s.String())
 	})
+}
+
+// spellsAddress reports whether id is an address, or a name that DNS derives from one: 0a000001.addr.dc1.consul
+// in Consul, 10-0-0-1.app.default.svc in Kubernetes, or ip-10-0-0-1.ec2.internal.
+func spellsAddress(id core.NodeID) bool {
+	if _, err := netip.ParseAddrPort(string(id)); err == nil {
+		return true
+	}
+	label, domain, _ := strings.Cut(strings.TrimPrefix(string(id), "ip-"), ".")
+	parsesWith := func(separator string) bool {
+		_, err := netip.ParseAddr(strings.ReplaceAll(label, "-", separator))
+		return err == nil
+	}
+	return strings.HasPrefix(domain, "addr.") || parsesWith(".") || parsesWith(":")
 }
 
 // setAwaited records whether the pool's desired state has n as an awaited node.

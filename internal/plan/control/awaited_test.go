@@ -114,7 +114,7 @@ func TestOperatorEndsTheWaitForANodeThatIsGone(t *testing.T) {
 
 func TestTenantsDoNotWaitForANodeThatCannotReturn(t *testing.T) {
 	conf := &roomsConfig("f", withTenants, fromPods).Pools[0]
-	conf.Sources = append(conf.Sources, core.NodeSource{Scheme: "consul", Name: "app"})
+	conf.Sources = append(conf.Sources, core.NodeSource{Scheme: "consul", Name: "app"}, core.NodeSource{Scheme: "srv", Name: "app"})
 	for _, c := range []struct {
 		id     core.NodeID
 		source string
@@ -125,6 +125,13 @@ func TestTenantsDoNotWaitForANodeThatCannotReturn(t *testing.T) {
 		{"10.0.0.1:80", "kubernetes:app", false},
 		{"10.0.0.1:80", "consul:app", false},
 		{"10.0.0.1:80", "agent", false},
+		{"app-0.app.default.svc", "srv:app", true},
+		{"app-1-2-3-0.app.default.svc", "srv:app", true},
+		{"db1.node.dc1.consul", "srv:app", true},
+		{"0a000001.addr.dc1.consul", "srv:app", false},
+		{"10-0-0-1.app.default.svc", "srv:app", false},
+		{"fd00--1.app.default.svc", "srv:app", false},
+		{"ip-10-0-0-1.ec2.internal", "srv:app", false},
 		{"app-0", "kubernetes:removed", false},
 		{"app-0", "file", false},
 		{"app-0", "api", false},
