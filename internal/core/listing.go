@@ -13,6 +13,8 @@ type Listing struct {
 	// Awaited has nodes that no source offers, but whose groups wait for them. They have no address. Each balancer
 	// derives them for itself.
 	Awaited []Node `json:"-"`
+	// Standby has the nodes that the source leaves out while better ones work. They are never awaited.
+	Standby []NodeID `json:"-"`
 
 	// Exact is set if the source is a registry, which reports the state of each node. A node that
 	// it does not list is gone, and its address may belong to another program.

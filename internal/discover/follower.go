@@ -156,6 +156,7 @@ func (f *follower) take(ctx context.Context, a nodelist.Answer) (again time.Dura
 	next.Exact = next.Exact || a.Exact
 	next.Scope = a.Scope
 	next.Version = a.Version
+	next.Standby = a.Standby
 	// Peers may have published other lists while this balancer had no contact with the source.
 	renew := f.resumed && next.Scope != ""
 	f.resumed = false

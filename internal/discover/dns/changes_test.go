@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -52,8 +53,12 @@ func TestStandbyTargetsAreUsedWhileAllBetterOnesAreUnhealthy(t *testing.T) {
 	source := serve(t, records).source(core.NodeSource{Scheme: "srv", Name: "api"})
 	unhealthy := map[string]bool{}
 	for i, want := range []int{2, 2, 3, 4, 4} {
-		if a, err := source.lookUpServices(t.Context()); len(a.Entries) != want {
+		a, err := source.lookUpServices(t.Context())
+		if len(a.Entries) != want {
 			t.Errorf("lookUpServices with %d unhealthy nodes = %s, %v; want %d nodes", i, entries(a), err, want)
+		}
+		if standby := []core.NodeID{"a", "b", "c", "d"}[want:]; !slices.Equal(a.Standby, standby) {
+			t.Errorf("with %d unhealthy nodes, Standby = %v, want %v", i, a.Standby, standby)
 		}
 		unhealthy[fmt.Sprintf("10.0.0.%d:80", i)] = true
 		source.SetUnhealthy(unhealthy)

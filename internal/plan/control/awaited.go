@@ -30,16 +30,16 @@ const (
 )
 
 // findAwaited returns a listing for each configured pool that has awaited nodes. merged has the pools without them.
-func (w *World) findAwaited(now mono.Time, cfg *core.Config, merged []core.Pool) (all []core.Listing) {
+func (w *World) findAwaited(now mono.Time, cfg *core.Config, merged []core.Pool, listings []core.Listing) (all []core.Listing) {
 	for i := range cfg.Pools {
-		if nodes := w.awaitedNodes(now, &cfg.Pools[i], &merged[i]); nodes != nil {
+		if nodes := w.awaitedNodes(now, &cfg.Pools[i], &merged[i], listings); nodes != nil {
 			all = append(all, core.Listing{Pool: cfg.Pools[i].ID, Awaited: nodes})
 		}
 	}
 	return all
 }
 
-func (w *World) awaitedNodes(now mono.Time, conf, merged *core.Pool) (nodes []core.Node) {
+func (w *World) awaitedNodes(now mono.Time, conf, merged *core.Pool, listings []core.Listing) (nodes []core.Node) {
 	t := w.cluster.tables[conf.ID]
 	if t == nil || conf.Settings.Moves.Rate == 0 || conf.Settings.Moves.Grace == 0 {
 		return nil
@@ -62,7 +62,7 @@ func (w *World) awaitedNodes(now mono.Time, conf, merged *core.Pool) (nodes []co
 		if p != nil && p.mover != nil {
 			n = p.allNodes[r.ID]
 		}
-		holdsData := conf.Settings.Moves.StoresData() && mayReturn(conf, r.ID, n)
+		holdsData := conf.Settings.Moves.StoresData() && mayReturn(conf, r.ID, n) && !isStandby(listings, conf.ID, r.ID)
 		if !notReady[r.ID] && !holdsData {
 			continue
 		}
@@ -97,6 +97,11 @@ func mayReturn(conf *core.Pool, id core.NodeID, n *node) bool {
 		kind, _ := sourcekind.Lookup(s.Scheme)
 		return kind.GivesNames && cameFrom(s.String())
 	})
+}
+
+// isStandby reports whether a source has left a node out because better ones work. It returns only if those fail.
+func isStandby(listings []core.Listing, pool core.PoolID, id core.NodeID) bool {
+	return slices.ContainsFunc(listings, func(l core.Listing) bool { return l.Pool == pool && slices.Contains(l.Standby, id) })
 }
 
 // spellsAddress reports whether id is an address, or a name that DNS derives from one: 0a000001.addr.dc1.consul

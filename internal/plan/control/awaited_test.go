@@ -142,6 +142,15 @@ func TestTenantsDoNotWaitForANodeThatCannotReturn(t *testing.T) {
 	}
 }
 
+func TestTenantsDoNotWaitForAStandby(t *testing.T) {
+	s, owners := onPods(t, withTenants)
+	l := pods("c", "", "")
+	l.Standby = []core.NodeID{"a"}
+	s.do(l)
+	s.want("the standby has tenants", slices.Contains(owners(), "a"), false)
+	s.want("the node that is gone has tenants", slices.Contains(owners(), "b"), true)
+}
+
 func TestNodeThatHasLeftTheFileBeforeARestartIsNotAwaited(t *testing.T) {
 	conf := &roomsConfig("", withTenants).Pools[0]
 	conf.Sources = []core.NodeSource{{Scheme: "consul", Name: "app"}, {Scheme: "dns", Name: "app.test"}}

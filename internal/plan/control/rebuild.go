@@ -160,7 +160,7 @@ func (w *World) rebuild(now mono.Time, cfg *core.Config, e *core.Edits, listings
 	own := w.findOwnListeners(cfg, sources)
 	sources, leftOut := w.cluster.withoutListeners(all, sources, own)
 	merged, notes := intent.Merge(all, e, sources, w.overdueAt(now))
-	awaited := w.findAwaited(now, cfg, merged)
+	awaited := w.findAwaited(now, cfg, merged, listings)
 	if len(awaited) > 0 {
 		merged, notes = intent.Merge(all, e, slices.Concat(sources, awaited), w.overdueAt(now))
 	}
