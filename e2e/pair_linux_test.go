@@ -153,19 +153,27 @@ func TestPairExampleWithKeepalived(t *testing.T) {
 func TestFloatingAddressIsNotAdvertised(t *testing.T) {
 	t.Parallel()
 	s := newSite(t)
-	for name, c := range map[string]struct{ own, floating, join string }{
-		"ipv6":    {"fd00::1/64", "fd00::100/64", "[fd00::102]:7946"},
-		"in-join": {"10.0.0.1/24", floatingIP + "/32", floatingIP},
+	for name, c := range map[string]struct{ older, newer, route, join, want string }{
+		"ipv6":       {"fd00::1/64", "fd00::100/64", "", "[fd00::102]:7946", "fd00::1"},
+		"in-join":    {"10.0.0.1/24", floatingIP + "/32", "", floatingIP, "10.0.0.1"},
+		"other-mask": {"10.0.0.2/24", "10.0.0.102/25", "", "10.0.0.99", "10.0.0.2"},
+		"vrrp-route": {"10.0.0.3/24", "10.0.0.103/24", "10.0.0.99 proto 18 src 10.0.0.103", "10.0.0.99", "10.0.0.3"},
+		// The newer address is not floating, but the operator's choice.
+		"src":        {"10.0.0.4/24", "10.0.0.104/24", "10.0.0.99 src 10.0.0.104", "10.0.0.99", "10.0.0.104"},
+		"src-subnet": {"10.0.0.5/24", "10.0.0.105/24", "10.0.0.0/24 proto kernel src 10.0.0.105", "10.0.0.99", "10.0.0.105"},
+		"src-ipv6":   {"fd00::6/64", "fd00::106/64", "fd00::102 src fd00::106", "[fd00::102]:7946", "fd00::106"},
 	} {
-		m := newPairMachine(t, s, name, c.own, roostBinary(t), gossipKey(t))
+		m := newPairMachine(t, s, name, c.older, roostBinary(t), gossipKey(t))
 		time.Sleep(20 * time.Millisecond) // the age of an address counts hundredths of a second
-		m.addAddress(c.floating)
+		m.addAddress(c.newer)
+		if c.route != "" {
+			s.run(strings.Fields("ip -n " + m.ns + " route replace " + c.route + " dev eth0")...)
+		}
 		replaceFile(t, m.path("roost.yaml"), fmt.Sprintf("listeners: { web: { address: ':80' } }\npools: { app: { nodes: [ '127.0.0.1:1' ] } }\n"+
 			"gossip: { key: gossip.key, join: [ %q ] }\n", c.join))
 		awaitLine(t, m.startRoost(), "one may be floating")
 		waittest.For(t, "the balancer runs", func() bool { return len(m.status().Members.Members) > 0 })
-		ip, _, _ := strings.Cut(c.own, "/")
-		if got, want := m.status().Members.Members[0].Address, net.JoinHostPort(ip, "7946"); got != want {
+		if got, want := m.status().Members.Members[0].Address, net.JoinHostPort(c.want, "7946"); got != want {
 			t.Errorf("%s: the balancer advertises %s, want %s", name, got, want)
 		}
 	}

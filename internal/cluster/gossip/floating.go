@@ -19,8 +19,9 @@ type interfaceAddress struct {
 
 // avoidFloating returns the address to advertise, given the one from which the system sends. others is [Options.Others].
 func avoidFloating(source netip.Addr, others []string, log *slog.Logger) netip.Addr {
-	ip, isGuess := steadyAddress(source, interfaceAddresses())
-	if isChosenByOperator(source, ip, others) {
+	oldest, isGuess := steadyAddress(source, interfaceAddresses())
+	ip := oldest.Addr()
+	if ip != source && (isChosenByOperator(source, ip, others) || isSourceOfRoute(source, oldest.Bits())) {
 		ip = source
 	}
 	if isGuess {
@@ -30,7 +31,7 @@ func avoidFloating(source netip.Addr, others []string, log *slog.Logger) netip.A
 }
 
 // isChosenByOperator reports whether the peers know this machine by source rather than by its oldest address. With IPv6,
-// a static address is often newer than an automatic one. With IPv4, the system sends from a later address only to that address itself.
+// a static address is often newer than an automatic one. With IPv4, a floating address becomes the source just by being listed.
 func isChosenByOperator(source, oldest netip.Addr, others []string) bool {
 	isListed := func(ip netip.Addr) bool {
 		return slices.ContainsFunc(others, func(other string) bool {
@@ -44,10 +45,10 @@ func isChosenByOperator(source, oldest netip.Addr, others []string) bool {
 
 // steadyAddress returns the oldest address in the subnet and on the interface of ip, because a floating one is added
 // later. isGuess is set if there are several, and the system's own choice does not confirm it.
-func steadyAddress(ip netip.Addr, all []interfaceAddress) (_ netip.Addr, isGuess bool) {
+func steadyAddress(ip netip.Addr, all []interfaceAddress) (_ netip.Prefix, isGuess bool) {
 	i := slices.IndexFunc(all, func(a interfaceAddress) bool { return a.prefix.Addr() == ip })
 	if i < 0 {
-		return ip, false
+		return netip.PrefixFrom(ip, ip.BitLen()), false
 	}
 	oldest := all[i]
 	for _, a := range all {
@@ -60,5 +61,5 @@ func steadyAddress(ip netip.Addr, all []interfaceAddress) (_ netip.Addr, isGuess
 		}
 	}
 	isPrimary := ip.Is4() && oldest == all[i]
-	return oldest.prefix.Addr(), isGuess && !isPrimary
+	return oldest.prefix, isGuess && !isPrimary
 }

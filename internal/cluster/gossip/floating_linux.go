@@ -3,6 +3,7 @@ package gossip
 import (
 	"encoding/binary"
 	"net/netip"
+	"slices"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -44,4 +45,26 @@ func addressOf(m *syscall.NetlinkMessage) (a interfaceAddress, ok bool) {
 		}
 	}
 	return a, a.prefix.IsValid()
+}
+
+// isSourceOfRoute reports whether an operator has made ip the source of a route. subnetBits is the prefix length of the
+// oldest address in its subnet.
+func isSourceOfRoute(ip netip.Addr, subnetBits int) bool {
+	dump, _ := syscall.NetlinkRIB(syscall.RTM_GETROUTE, syscall.AF_UNSPEC) // empty after an error
+	messages, _ := syscall.ParseNetlinkMessage(dump)
+	return slices.ContainsFunc(messages, func(m syscall.NetlinkMessage) bool {
+		var head unix.RtMsg
+		if _, err := binary.Decode(m.Data, binary.NativeEndian, &head); err != nil {
+			return false
+		}
+		// The kernel adds routes for any new address, but never changes the source of the subnet's existing route.
+		isAutomatic := head.Protocol == unix.RTPROT_KERNEL && int(head.Dst_len) != subnetBits
+		if isAutomatic || head.Protocol == unix.RTPROT_KEEPALIVED {
+			return false
+		}
+		attributes, _ := syscall.ParseNetlinkRouteAttr(&m) // none after an error
+		return slices.ContainsFunc(attributes, func(a syscall.NetlinkRouteAttr) bool {
+			return a.Attr.Type == unix.RTA_PREFSRC && slices.Equal(a.Value, ip.AsSlice())
+		})
+	})
 }

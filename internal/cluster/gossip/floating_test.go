@@ -26,7 +26,7 @@ func TestFloatingAddressIsNotAdvertised(t *testing.T) {
 		{"fd01::1", "fd01::1", false}, // the older one is not usable
 		{"192.0.2.1", "192.0.2.1", false},
 	} {
-		if got, isGuess := steadyAddress(netip.MustParseAddr(c.source), all); got.String() != c.want || isGuess != c.isGuess {
+		if got, isGuess := steadyAddress(netip.MustParseAddr(c.source), all); got.Addr().String() != c.want || isGuess != c.isGuess {
 			t.Errorf("steadyAddress(%s) = %v, %v; want %s, %v", c.source, got, isGuess, c.want, c.isGuess)
 		}
 	}
