@@ -19,6 +19,10 @@ const (
 	// timedQueries is the number of recent queries of which the fastest counts. A cache misses now and then.
 	timedQueries = 3
 
+	// goneAfter is how long after its last addresses a name may be reported missing without losing them.
+	// A DNS server that restarts or reloads its zone briefly lacks its names.
+	goneAfter = 4 * time.Second
+
 	// A call waits for a name with addresses for its timeout divided by waitDivisor, which leaves
 	// time to connect, and for at most maxWait.
 	waitDivisor = 4
@@ -43,6 +47,7 @@ type answer struct {
 type name struct {
 	host        string
 	addrs       []netip.Addr // of the last successful query
+	confirmedAt time.Time    // when that query ended
 	usable      bool         // addrs may be dialed
 	isContainer bool
 	expiresAt   time.Time
@@ -82,6 +87,7 @@ func (n *name) setAddresses(answered []netip.Addr, isContainer func([]netip.Addr
 		n.generation++
 	}
 	n.addrs = addrs
+	n.confirmedAt = time.Now()
 	n.usable = true
 }
 
@@ -99,7 +105,8 @@ func (n *name) rotates() bool {
 
 // endQuery records the end of a query. err is nil if setAddresses has had its answer.
 func (n *name) endQuery(err error) {
-	if isGone(err) || n.isRemovedContainer(err) {
+	mayBeBrief := !n.onEngineNetwork && time.Since(n.confirmedAt) < goneAfter
+	if (isGone(err) && !mayBeBrief) || n.isRemovedContainer(err) {
 		n.usable = false
 	}
 	if n.err == nil {
