@@ -337,7 +337,7 @@ func TestFamiliesAlternateAndAnOvertakenAddressComesLastForAWhile(t *testing.T) 
 		first, _, _ := r.Lookup(t.Context(), "a.test", 0)
 		r.NoteOvertaken("a.test", first[:1])
 		demoted := r.Cached("a.test")
-		time.Sleep(demotedFor)
+		time.Sleep(10 * time.Second)
 		later, _, _ := r.Lookup(t.Context(), "a.test", 0)
 		const want = "[::1 10.0.0.1 ::2 ::3] [10.0.0.1 ::2 ::3 ::1] [::1 10.0.0.1 ::2 ::3]"
 		if got := fmt.Sprint(first, demoted, later); got != want {

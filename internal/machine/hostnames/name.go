@@ -32,8 +32,9 @@ const (
 	rotationLosses = 3
 	rotationTime   = time.Minute
 
-	// demotedFor is how long an address that has lost a race is dialed last.
-	demotedFor = time.Minute
+	// demotedFor is how long an address that has lost a race is dialed last. It is short, because one lost packet
+	// can decide a race. An address that stays silent costs a head start that often.
+	demotedFor = 10 * time.Second
 )
 
 // answer is the immutable part of a name that the engine reads.
