@@ -98,7 +98,7 @@ func (c *clusterState) nextManifest(now mono.Time, tables map[core.PoolID]*core.
 	case c.self.ID == "": // a standalone balancer has no voters
 		m.Voters = nil
 		m.Unreachable = nil
-	case c.staysPair() && !c.wantsStrict:
+	case c.staysPair(now) && !c.wantsStrict:
 		m.Voters, m.Unreachable = c.nextOfPair(now, prev)
 	case c.majorityConfirmed():
 		m.Voters, m.Unreachable = c.nextVoters(now, prev)

@@ -55,8 +55,16 @@ func (c *clusterState) hasTwoVoters() bool {
 }
 
 // staysPair reports whether rule 1 applies to the next manifest.
-func (c *clusterState) staysPair() bool {
-	return c.hasTwoVoters() && !c.hasStore() && !c.hasApplicants()
+func (c *clusterState) staysPair(now mono.Time) bool {
+	switch {
+	case !c.hasTwoVoters() || c.hasStore():
+		return false
+	case c.hasApplicants() && now < c.settledAt:
+		// The partner's State may still be from before the split. An admission raises the term, which would outweigh its credit.
+		c.setTimer(c.settledAt)
+		return true
+	}
+	return !c.hasApplicants()
 }
 
 // isHalfOfPair reports whether this balancer decides by itself under rule 2.

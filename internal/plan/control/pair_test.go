@@ -93,6 +93,17 @@ func TestAbandonedConnectionsEarnLessCreditThanNewOnes(t *testing.T) {
 	}
 }
 
+func TestThirdBalancerIsAdmittedOnlyAfterASplitHasSettled(t *testing.T) {
+	s := joined(t, savedBy("me", "p me"), cacheConfig("a"), "p")
+	s.reach("")
+	s.meet("q")
+	s.run(time.Minute)
+	s.reach("p q") // p's State is still the one from before the split
+	s.want("term before the partner has reported its tables", s.disk.manifest.Epoch.Term, savedTerm)
+	s.run(settleTime + time.Second)
+	s.want("voters", s.disk.manifest.Voters, "[p me q]")
+}
+
 func TestFirstOfTwoVotersHandsOverTheTieAtItsShutdown(t *testing.T) {
 	s := joined(t, savedBy("me", "p me"), cacheConfig("a", withStrictOwners), "p")
 	s.report("p", "draining lends-to=me")

@@ -189,7 +189,7 @@ func (c *clusterState) hasExpired(now mono.Time, id core.MemberID) bool {
 
 // nextVoters returns the Voters and Unreachable of the next manifest.
 func (c *clusterState) nextVoters(now mono.Time, prev *core.Manifest) (voters, unreachable []core.MemberID) {
-	if c.staysPair() {
+	if c.staysPair(now) {
 		return c.nextOfPair(now, prev)
 	}
 	awaited := slices.DeleteFunc(votersAndRetired(prev), func(id core.MemberID) bool { return !c.isReachable(id) && c.hasExpired(now, id) })
