@@ -85,7 +85,7 @@ func (w *World) isWorthAwaiting(now mono.Time, p *pool, n *node, t *core.Table) 
 // mayReturn reports whether a source of the pool could list a node again under its name. A node that an operator has
 // removed does not return. Nor need one that has only an address, because each rollout may bring new ones. n may be nil.
 func mayReturn(conf *core.Pool, id core.NodeID, n *node) bool {
-	if spellsAddress(id) {
+	if _, err := netip.ParseAddrPort(string(id)); err == nil {
 		return false
 	}
 	cameFrom := func(source string) bool { return slices.Contains(n.sources, source) }
@@ -93,7 +93,10 @@ func mayReturn(conf *core.Pool, id core.NodeID, n *node) bool {
 		hasOnlyAgents := len(conf.Intent.Nodes)+len(conf.Sources) == 0 && conf.Service == ""
 		cameFrom = func(source string) bool { return source != "agent" || hasOnlyAgents }
 	}
-	return cameFrom("agent") || slices.ContainsFunc(conf.Sources, func(s core.NodeSource) bool {
+	if cameFrom("agent") {
+		return true // its operator has chosen the name
+	}
+	return !spellsAddress(id) && slices.ContainsFunc(conf.Sources, func(s core.NodeSource) bool {
 		kind, _ := sourcekind.Lookup(s.Scheme)
 		return kind.GivesNames && cameFrom(s.String())
 	})
@@ -104,12 +107,9 @@ func isStandby(listings []core.Listing, pool core.PoolID, id core.NodeID) bool {
 	return slices.ContainsFunc(listings, func(l core.Listing) bool { return l.Pool == pool && slices.Contains(l.Standby, id) })
 }
 
-// spellsAddress reports whether id is an address, or a name that DNS derives from one: 0a000001.addr.dc1.consul
+// spellsAddress reports whether id is a name that DNS derives from an address: 0a000001.addr.dc1.consul
 // in Consul, 10-0-0-1.app.default.svc in Kubernetes, or ip-10-0-0-1.ec2.internal.
 func spellsAddress(id core.NodeID) bool {
-	if _, err := netip.ParseAddrPort(string(id)); err == nil {
-		return true
-	}
 	label, domain, _ := strings.Cut(strings.TrimPrefix(string(id), "ip-"), ".")
 	parsesWith := func(separator string) bool {
 		_, err := netip.ParseAddr(strings.ReplaceAll(label, "-", separator))

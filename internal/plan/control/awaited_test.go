@@ -132,6 +132,7 @@ func TestTenantsDoNotWaitForANodeThatCannotReturn(t *testing.T) {
 		{"10-0-0-1.app.default.svc", "srv:app", false},
 		{"fd00--1.app.default.svc", "srv:app", false},
 		{"ip-10-0-0-1.ec2.internal", "srv:app", false},
+		{"ip-10-0-0-1", "agent", true},
 		{"app-0", "kubernetes:removed", false},
 		{"app-0", "file", false},
 		{"app-0", "api", false},
