@@ -18,8 +18,8 @@ import (
 // Options.TotalMemory, less the memory of the Go runtime and of the sockets themselves.
 // That counts the process's buffers twice, which allows for garbage.
 //
-//   - Above half of the budget, no level or window grows (conn_flow.go). Readers that seem dead lose their
-//     transfers, unless their send timeout allows long pauses.
+//   - Above half of the budget, no level or window grows (conn_flow.go). Readers that seem dead time out
+//     early, unless their send timeout allows long pauses. Nothing is refused yet, so status lists no problem.
 //   - Above the budget, new uploads and downloads with a large Content-Length get a 503. Other requests pass.
 //     Readers that seem dead go until the rest fits, however long their send timeout is.
 //   - Above 9/8 of it, transfers are reset until they fit: paused ones first, then stalled ones that are unusually
@@ -144,14 +144,13 @@ func (l *loop) checkTransfers() {
 	if leastBudget := e.opts.TotalMemory / 8; all > leastBudget/2 && e.opts.MemoryInUse != nil {
 		budget = max(budget-e.opts.MemoryInUse()-e.heldBySockets(), leastBudget)
 	}
-	seemsDead := func(c *conn, t transfer) bool { return l.hasPaused(c, t, deadAfter) }
 	if all > budget/2 {
-		own = l.shedWhere(own, func(c *conn, t transfer) bool { return !c.mayPauseLong() && seemsDead(c, t) })
+		own -= l.timeOutDeadReaders()
 		all = e.heldByTransfers()
 	}
 	if all > budget {
 		want := int64(float64(all-budget) / float64(all) * float64(own))
-		want = l.shedWhere(want, seemsDead)
+		want = l.shedWhere(want, func(c *conn, t transfer) bool { return l.hasPaused(c, t, deadAfter) })
 		if all > budget/8*9 {
 			l.shedTransfers(want)
 		}
@@ -196,6 +195,34 @@ func (e *Engine) heldBySockets() int64 {
 		return 0
 	}
 	return e.descriptors.open.Load() * emptySocket
+}
+
+// timeOutDeadReaders ends the transfers whose readers seem dead and may not pause for long. It returns their bytes.
+func (l *loop) timeOutDeadReaders() (freed int64) {
+	m := &l.transfers
+	for _, t := range m.watched {
+		if c := l.slab.find(t.client); c != nil && t.bytes > minTransfer && !c.mayPauseLong() && l.hasPaused(c, t, deadAfter) {
+			l.timeOutReader(c)
+			freed += t.bytes
+		}
+	}
+	m.held.Add(-freed)
+	return freed
+}
+
+// timeOutReader ends and records a transfer as its send timeout would.
+func (l *loop) timeOutReader(client *conn) {
+	defer l.recoverPanic(client)
+	ex := client.exchange
+	t := client.tunnel
+	switch {
+	case ex != nil && ex.phase == phaseResponseBody:
+		l.clientTooSlow(ex, errClientWriteTimeout)
+	case t != nil && t.session == nil:
+		l.endTunnel(t, true, causeWriteTimeout, l.abort)
+	default:
+		l.forceAbort(client)
+	}
 }
 
 // shedTransfers resets transfers until want bytes are free.

@@ -84,6 +84,30 @@ func TestSlowDistantNodeGetsNoLargerBufferWhileTransfersCompete(t *testing.T) {
 	}
 }
 
+func TestDeadReadersWithinTheBudgetAreRecordedAsTimeouts(t *testing.T) {
+	for wantCause, messages := range map[string]struct{ request, head string }{
+		errClientWriteTimeout.Error(): {getRequest, longHead},
+		causeWriteTimeout:             {upgrade, switched},
+	} {
+		s := newSessionLoop(t, func(s *setup) { s.listener.SendTimeout = usualSendTimeout })
+		s.loop.engine.opts.TotalMemory = 4 << 20
+		for i := 0; !s.loop.engine.transfersTight.Load(); i++ {
+			client := s.send(1000, messages.request)
+			client.delivered = 1000
+			client.deliveredAt = s.kernel.now
+			s.node(i).receive([]byte(messages.head))
+			s.settle()
+			s.node(i).receive(make([]byte, 128<<10))
+			s.settle()
+			s.pass(measureEvery)
+		}
+		s.pass(deadAfter + time.Second)
+		if r := s.last(); !r.Aborted || r.Reason != "" || r.Cause != wantCause {
+			t.Errorf("record = %+v, want Aborted without a reason, and with cause %q", r, wantCause)
+		}
+	}
+}
+
 func TestLargeTransfersAreRefusedNearTheMemoryLimit(t *testing.T) {
 	s := newTestLoop(t, allowStalls, "10.0.0.1:80")
 	s.loop.engine.opts.TotalMemory = 4 << 20
