@@ -122,8 +122,8 @@ func (h *nodeHealth) noteListeners(passive *health.Passive) {
 }
 
 // noteService lets good responses end a long ejection. passive must not have been adjusted.
-func (h *nodeHealth) noteService(now mono.Time, settings *core.HealthSettings, passive health.Passive) {
-	h.health.NoteService(settings, now, passive)
+func (h *nodeHealth) noteService(now mono.Time, settings *core.HealthSettings, passive health.Passive, inPanic bool) {
+	h.health.NoteService(settings, now, passive, inPanic)
 }
 
 // judgeRequests applies the requests of one tick. silent is the result of pool.adjustPassive.

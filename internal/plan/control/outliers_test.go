@@ -248,7 +248,7 @@ func TestLongEjectionEndsWhenNothingElseCanServe(t *testing.T) {
 	}
 }
 
-func TestLongEjectionEndsOnceTheNodeHasServedWithoutAFailure(t *testing.T) {
+func TestLongEjectionOfTheOnlyNodeEndsOnceItHasServedWithoutAFailure(t *testing.T) {
 	for name, c := range map[string]struct {
 		traffic func(live *core.Live, second int)
 		returns bool
@@ -271,14 +271,15 @@ func TestLongEjectionEndsOnceTheNodeHasServedWithoutAFailure(t *testing.T) {
 			live.Aborted.Add(1)
 		}, false},
 	} {
-		s := standalone(t, cacheConfig("ab", withSessions, withDefaultTimes, func(p *core.Pool) {
+		s := standalone(t, cacheConfig("a", withSessions, withDefaultTimes, func(p *core.Pool) {
 			p.Health.Kind = core.HealthNone
 			p.Health.Burst = 5
 			p.Health.Eject = 10 * time.Second
 		}))
 		for _, ejection := range []time.Duration{11 * time.Second, 21 * time.Second, 0} { // the third lasts 40 s
-			s.respond("b", core.Succeeded)
 			s.respond("a", core.Failed)
+			s.respond("a", core.Failed)
+			s.want(name+": TakesKeys after errors", s.node("a").TakesKeys, false)
 			s.run(ejection)
 		}
 		for second := range 30 {
@@ -291,6 +292,33 @@ func TestLongEjectionEndsOnceTheNodeHasServedWithoutAFailure(t *testing.T) {
 				s.want(fmt.Sprintf("%s: TakesKeys after %d s", name, second+1), s.node("a").TakesKeys, c.returns)
 			}
 		}
+	}
+}
+
+func TestNodeThatServesBetweenItsFailuresKeepsItsBackoffUnlessItWasSilent(t *testing.T) {
+	for name, c := range map[string]struct {
+		fail    func(s *stage)
+		returns bool
+	}{
+		"errors":  {func(s *stage) { s.respond("a", core.Failed) }, false},
+		"crashes": {func(s *stage) { s.refuseRequest("a") }, false},
+		"silence": {func(s *stage) { s.node("a").Live.ConnectFail.Add(1) }, true},
+	} {
+		s := standalone(t, roomsConfig("ab", withDefaultTimes, func(p *core.Pool) {
+			p.Health.Kind = core.HealthNone
+			p.Health.Burst = 5
+			p.Health.Eject = 10 * time.Second
+		}))
+		for _, ejection := range []time.Duration{11 * time.Second, 21 * time.Second, time.Second} { // the third lasts 40 s
+			s.respond("b", core.Succeeded)
+			c.fail(s)
+			s.run(ejection)
+		}
+		for range 20 {
+			s.node("a").Live.Requests.Add(3)
+			s.run(time.Second)
+		}
+		s.want(name+": back after 20 s of good responses", s.node("a").Health != core.Unhealthy, c.returns)
 	}
 }
 

@@ -23,6 +23,7 @@ type Node struct {
 	State       core.Health
 	OnProbation bool      // it is Checking after a failure, not because it is new or restarted
 	Passing     bool      // it has become healthy by its probes, and has not been Failing since
+	wasSilent   bool      // its last ejection was for a connection that got no response
 	ejections   int8      // recent ejections, at most maxDoublings; here it fills padding
 	Reason      string    // why the node is unhealthy, degraded or on probation; empty if healthy
 	Since       mono.Time // time of the last verdict change; 0 if none
@@ -132,8 +133,10 @@ func (n *Node) RequestsEnded(cfg *core.HealthSettings, now mono.Time, p Passive)
 	switch {
 	case p.ConnectFail > 0:
 		n.eject(cfg, now, cfg.Kind != core.HealthNone, reason(p, "a connection failed"))
+		n.wasSilent = !p.Rejected
 	case cfg.Burst > 0 && n.errorsInRow >= uint64(cfg.Burst) && p.AtFault:
 		n.eject(cfg, now, false, reason(p, fmt.Sprintf("%d errors in a row", n.errorsInRow)))
+		n.wasSilent = false
 	case cfg.Kind == core.HealthNone && p.Good > 0:
 		n.setState(core.Healthy, "", now) // without probes, this is the best evidence
 	}
@@ -145,10 +148,12 @@ func (n *Node) RequestsEnded(cfg *core.HealthSettings, now mono.Time, p Passive)
 }
 
 // NoteService records the request outcomes of an ejected node. Its sessions and rooms may still use it, as may any
-// request while no node is healthy. Once it has served those for cfg.Eject without a failure, its ejection expires.
-func (n *Node) NoteService(cfg *core.HealthSettings, now mono.Time, p Passive) {
+// request while no node is healthy. Once it has served those for cfg.Eject without a failure, an ejection for silence
+// expires. Others expire only if inPanic is set, because a node that crashes or fails in bursts also serves well in between.
+func (n *Node) NoteService(cfg *core.HealthSettings, now mono.Time, p Passive, inPanic bool) {
+	mayExpire := n.State == core.Unhealthy && (n.wasSilent || inPanic)
 	switch {
-	case n.State != core.Unhealthy || p.ConnectFail+p.Broken+p.Errors > 0:
+	case !mayExpire || p.ConnectFail+p.Broken+p.Errors > 0:
 		n.servesSince = 0
 	case p.Good <= p.Aborted: // clients also leave the streams of a dead node
 	case n.servesSince == 0:
