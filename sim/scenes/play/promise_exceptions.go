@@ -154,7 +154,8 @@ func (o *observer) exceptionForRecovery(lost float64) Exception {
 	someWereReplaced := len(o.nodes) > len(o.listed)
 	couldNotWait := o.recovery.allDown > shortOutage || (o.recovery.allDown > 0 && (o.Scene.Tries == 1 || o.Scene.Fallback != ""))
 	movedRightly := o.recovery.partlyDown >= rightfulAfter || couldNotWait || someWereReplaced || o.logouts == 0
-	return exceptIf(mostlyCrowded && movedRightly, SessionsStay)
+	cannotMoveBack := o.Scene.Kind != scene.Rooms
+	return exceptIf(mostlyCrowded && movedRightly && cannotMoveBack, SessionsStay)
 }
 
 func (o *observer) exceptionForCalm(p statusPeriod) Exception {
