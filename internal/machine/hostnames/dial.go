@@ -17,9 +17,6 @@ func (r *Resolver) Dial(ctx context.Context, d *net.Dialer, network, addr string
 		return d.DialContext(ctx, network, addr)
 	}
 	addrs, err := r.addressesToDial(ctx, host)
-	if err == nil {
-		err = r.notFoundError(host) // checks must fail at once, so that goneAfter does not delay a node's removal
-	}
 	if err != nil {
 		return nil, err
 	}
@@ -48,16 +45,6 @@ func (r *Resolver) addressesToDial(ctx context.Context, host string) ([]netip.Ad
 	}
 	addrs, _, err := r.Lookup(ctx, host, timeLeft(ctx))
 	return addrs, err
-}
-
-// notFoundError returns the error of the last query if that has reported host as missing, and otherwise nil.
-func (r *Resolver) notFoundError(host string) error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if n := r.names[host]; n != nil && isGone(n.err) {
-		return n.err
-	}
-	return nil
 }
 
 // connectResult is the outcome of a connect to one address.

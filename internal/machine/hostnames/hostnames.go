@@ -4,8 +4,7 @@
 //  1. An answer serves new connections for a second, or a quarter of that for a container. That is too short for its
 //     addresses to pass to another server. The answers of a slow resolver serve for longer, so that few connections wait for it.
 //  2. While the resolver fails or is late, a name keeps its last addresses. It loses them if it is reported not to
-//     exist: Dial fails at once, and Lookup after goneAfter. The name of a container loses them without delay, and
-//     also after a failure (containers.go).
+//     exist. For the name of a container, a failure means the same (containers.go).
 //  3. The addresses are dialed in order, each with a head start, and the first connection wins. Those that have
 //     lately lost such a race come last.
 //  4. A connection that was slow to open is used only if the name still has its address.

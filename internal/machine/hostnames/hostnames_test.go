@@ -87,8 +87,7 @@ func TestNameKeepsItsAddressesUntilTheResolverAnswers(t *testing.T) {
 			{nil, "[::2]", 0, 0, false},
 		},
 		"gone": {
-			{gone, "[::1] stale", 0, goneAfter, true},
-			{nil, "[] error", 0, 0, false},
+			{gone, "[] error", 0, 0, false},
 			{fails, "[] error", 0, 0, false},
 			{answers(2*brief, "::2"), "[::2]", 2 * brief, 0, false},
 		},
@@ -124,25 +123,6 @@ func TestNameKeepsItsAddressesUntilTheResolverAnswers(t *testing.T) {
 				if (status.Resolver != nil) != s.reported {
 					t.Errorf("%s, step %d: status = %+v, want a failure: %t", name, i, status.Resolver, s.reported)
 				}
-			}
-		})
-	}
-}
-
-func TestMissingNameFailsChecksAndContainersAtOnce(t *testing.T) {
-	for _, isContainer := range []bool{false, true} {
-		clocktest.Run(t, func(t *testing.T) {
-			r := start(t, answers(0, "127.0.0.1"))
-			r.isContainer = func([]netip.Addr) bool { return isContainer }
-			r.Lookup(t.Context(), "a.test", 0)
-			r.query = gone
-			time.Sleep(minLifetime)
-			refuses := &net.Dialer{Control: func(string, string, syscall.RawConn) error { return syscall.ECONNREFUSED }}
-			if _, err := r.Dial(t.Context(), refuses, "tcp", "a.test:80"); !isGone(err) {
-				t.Errorf("container: %t: Dial() = %v, want a missing name", isContainer, err)
-			}
-			if addrs := r.Cached("a.test"); (addrs == nil) != isContainer {
-				t.Errorf("container: %t: Cached() = %v", isContainer, addrs)
 			}
 		})
 	}

@@ -19,10 +19,6 @@ const (
 	// timedQueries is the number of recent queries of which the fastest counts. A cache misses now and then.
 	timedQueries = 3
 
-	// goneAfter is how long after its last addresses a name may be reported missing without losing them.
-	// A DNS server that restarts or reloads its zone briefly lacks its names.
-	goneAfter = 4 * time.Second
-
 	// A call waits for a name with addresses for its timeout divided by waitDivisor, which leaves
 	// time to connect, and for at most maxWait.
 	waitDivisor = 4
@@ -48,7 +44,6 @@ type answer struct {
 type name struct {
 	host        string
 	addrs       []netip.Addr // of the last successful query
-	confirmedAt time.Time    // when that query ended
 	usable      bool         // addrs may be dialed
 	isContainer bool
 	expiresAt   time.Time
@@ -88,7 +83,6 @@ func (n *name) setAddresses(answered []netip.Addr, isContainer func([]netip.Addr
 		n.generation++
 	}
 	n.addrs = addrs
-	n.confirmedAt = time.Now()
 	n.usable = true
 }
 
@@ -106,8 +100,7 @@ func (n *name) rotates() bool {
 
 // endQuery records the end of a query. err is nil if setAddresses has had its answer.
 func (n *name) endQuery(err error) {
-	mayBeBrief := !n.onEngineNetwork && time.Since(n.confirmedAt) < goneAfter
-	if (isGone(err) && !mayBeBrief) || n.isRemovedContainer(err) {
+	if isGone(err) || n.isRemovedContainer(err) {
 		n.usable = false
 	}
 	if n.err == nil {
