@@ -57,7 +57,7 @@ func (g *gossipDraft) read(d *decoder, v value, cfg *core.Config) {
 		setting{name: "member", kind: "name", nested: true, read: func(v value) { g.readMember(d, v, conf) },
 			doc: "The name of this balancer in the cluster. It must be unique. The default is the name of the machine, so two balancers on one machine need names. Keep the name over restarts; otherwise the cluster waits ten minutes for the old name to return."},
 		setting{name: "advertise", kind: "IP address, with or without port", read: func(v value) { g.readAdvertise(d, v, conf) },
-			doc: "The address that the other balancers should use, if this one cannot detect it: behind NAT, or in a container whose port is published. The default is the address in `listen`, or the one from which the machine reaches the others; of several in that subnet, the oldest. Never use a floating address."},
+			doc: "The address that the other balancers should use, if this one cannot detect it: behind NAT, or in a container whose port is published. The default is the address in `listen`, or the one from which the machine reaches the others; of several in that subnet, the oldest, unless your route names another as its `src`. Never use a floating address."},
 		setting{name: "join", kind: "hosts, each with or without port, or sources of them", read: func(v value) {
 			g.join = v
 			d.oneOrMore(d.splitList(v, maxList), maxList, func(v value) { readSeed(d, v, conf) })

@@ -210,7 +210,7 @@ func (l *loop) timeOutDeadReaders() (freed int64) {
 	return freed
 }
 
-// timeOutReader ends and records a transfer as its send timeout would.
+// timeOutReader ends a response or a tunnel as its send timeout would. It aborts any other connection, such as one with HTTP/2.
 func (l *loop) timeOutReader(client *conn) {
 	defer l.recoverPanic(client)
 	ex := client.exchange
