@@ -21,7 +21,13 @@ func (b *Balancer) config() *core.Config {
 
 // Status returns control's status, extended with the state of the other components.
 func (b *Balancer) Status() core.Status {
+	// A reload may end meanwhile. Read the last result first, so that the rest shows its effects.
+	b.inUse.mu.Lock()
+	reloaded := b.inUse.reloaded
+	b.inUse.mu.Unlock()
+
 	s := b.control.Status()
+	s.Reload = reloaded
 	s.Version = b.o.Version
 	s.Started = b.started
 	s.PID = os.Getpid()
@@ -47,9 +53,6 @@ func (b *Balancer) Status() core.Status {
 			}
 		}
 	}
-	b.inUse.mu.Lock()
-	s.Reload = b.inUse.reloaded
-	b.inUse.mu.Unlock()
 	if b.o.Describe != nil {
 		b.o.Describe(&s)
 	}
@@ -154,10 +157,11 @@ var errNoTable = errors.New("no table yet")
 
 // Config returns the configuration in use and the result of the last reload.
 func (b *Balancer) Config() api.Config {
-	text := b.announced.Effective()
 	b.inUse.mu.Lock()
-	defer b.inUse.mu.Unlock()
-	return api.Config{Digest: b.inUse.cfg.Digest.String(), Files: append([]string{}, b.inUse.cfg.Files...), YAML: string(text), Reload: b.inUse.reloaded}
+	conf := api.Config{Digest: b.inUse.cfg.Digest.String(), Files: append([]string{}, b.inUse.cfg.Files...), Reload: b.inUse.reloaded}
+	b.inUse.mu.Unlock()
+	conf.YAML = string(b.announced.Effective()) // read last, so that it is never older than the reload
+	return conf
 }
 
 func (b *Balancer) variables() api.Variables {
