@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -133,10 +134,28 @@ func TestCallsEndWithTheirContextsWhileTheDiskHangs(t *testing.T) {
 	wantRevision(t, s, 1)
 }
 
+// The store must not mistake its own rollback for another process's lock.
+func TestCanceledWriteIsRolledBackBeforeTheNextCall(t *testing.T) {
+	t.Parallel()
+	s := fresh(t)
+	s.wait = 0
+	for range 20 {
+		ctx, cancel := context.WithCancel(t.Context())
+		err := s.do(ctx, write, "change the revision", func(ctx context.Context, tx querier) error {
+			defer runtime.Gosched() // gives database/sql the chance to see the cancellation first
+			defer cancel()
+			return s.exec(ctx, tx, "UPDATE roost_store SET revision = 7")
+		})
+		if !errors.Is(err, context.Canceled) {
+			t.Fatalf("the canceled write returned %v, want Canceled", err)
+		}
+		wantRevision(t, s, 0)
+	}
+}
+
 func TestInterruptedSaveIsAtomic(t *testing.T) {
 	t.Parallel()
 	s := fresh(t)
-	s.wait = lockWait // an interrupted save rolls back in the background, and the next call waits for its lock
 	const n = 400
 	now := edits(1, n)
 	if err := s.Save(t.Context(), nil, now); err != nil {

@@ -140,7 +140,7 @@ func (p *pool) runOnce(ctx context.Context, mode mode, run func(context.Context,
 			o.Isolation = sql.LevelRepeatableRead
 		}
 	}
-	tx, err := p.db.BeginTx(ctx, o)
+	tx, err := p.db.BeginTx(p.transactionContext(ctx), o)
 	if err != nil {
 		return false, err
 	}
@@ -153,7 +153,21 @@ func (p *pool) runOnce(ctx context.Context, mode mode, run func(context.Context,
 	if err := run(ctx, tx); err != nil || mode == read {
 		return mode == write, err
 	}
+	if err := ctx.Err(); err != nil {
+		return true, err
+	}
 	return true, tx.Commit()
+}
+
+// transactionContext returns the context with which a call begins its transaction. When that context
+// ends, database/sql rolls back in a goroutine that cannot be waited for, and the next call would find
+// a SQLite file still locked. A file's transaction therefore ends only in runOnce; its statements can
+// still be canceled. A server needs the cancellation, because its connection may hang forever.
+func (p *pool) transactionContext(ctx context.Context) context.Context {
+	if p.path == "" {
+		return ctx
+	}
+	return context.WithoutCancel(ctx)
 }
 
 // Close waits for calls in progress and closes the database.
