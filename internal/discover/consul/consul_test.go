@@ -76,7 +76,7 @@ func serve(t *testing.T, a *agent, conf core.NodeSource, env map[string]string) 
 	t.Helper()
 	a.changed = make(chan struct{})
 	server := httptest.NewServer(a)
-	t.Cleanup(func() { server.CloseClientConnections(); server.Close() })
+	t.Cleanup(func() { discovertest.StopServer(server) })
 	s := New(conf, NewLimits())
 	s.env = func(name string) string {
 		if name == "CONSUL_HTTP_ADDR" {
@@ -109,7 +109,7 @@ func TestInstancesFollowConsul(t *testing.T) {
 	f.Await("after Consul recovered", "10.0.0.6:80")
 	a.set(func() { a.index, a.instances = 5, list() })
 	f.Await("without instances", "Consul has no service api, or CONSUL_HTTP_TOKEN may not read it or its nodes")
-	server.Close()
+	discovertest.StopServer(server)
 	f.AwaitError("after the agent stopped", "connection refused")
 	a.mu.Lock()
 	defer a.mu.Unlock()

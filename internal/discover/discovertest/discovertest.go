@@ -4,6 +4,7 @@ package discovertest
 import (
 	"context"
 	"fmt"
+	"net/http/httptest"
 	"strings"
 	"sync"
 	"testing"
@@ -101,4 +102,11 @@ func Text(a nodelist.Answer) string {
 		all = append(all, text)
 	}
 	return strings.Join(append(all, a.Notes...), " ")
+}
+
+// StopServer stops a server that a source is following. Close alone would wait forever for an open
+// watch, and after CloseClientConnections the source could start another.
+func StopServer(s *httptest.Server) {
+	s.Config.Close()
+	s.Close()
 }

@@ -99,8 +99,7 @@ func serve(t *testing.T, d *daemon, conf core.NodeSource) (s *Source, toggle fun
 	var server *httptest.Server
 	stop := func() {
 		if server != nil {
-			server.CloseClientConnections()
-			server.Close()
+			discovertest.StopServer(server)
 			server = nil
 		}
 	}

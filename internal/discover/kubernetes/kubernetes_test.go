@@ -160,7 +160,7 @@ func pod(ip, conditions string) string {
 func serve(t *testing.T, c *cluster, conf core.NodeSource) (*Source, *httptest.Server) {
 	t.Helper()
 	server := httptest.NewTLSServer(c)
-	t.Cleanup(func() { server.CloseClientConnections(); server.Close() })
+	t.Cleanup(func() { discovertest.StopServer(server) })
 	dir := t.TempDir()
 	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
 	for name, text := range map[string]string{"token": "secret\n", "namespace": "shop", "ca.crt": string(ca)} {
@@ -237,7 +237,7 @@ func TestAPIErrorsAreExplained(t *testing.T) {
 	f.AwaitError("without a role", "endpointslices is forbidden; give the account a Role with the verbs list and watch")
 	c.change(func() { c.status = 0 })
 	f.Await("with a role", "Kubernetes has no endpoints for service api")
-	server.Close()
+	discovertest.StopServer(server)
 	f.AwaitError("after the server stopped", "connection refused")
 }
 
