@@ -147,7 +147,8 @@ func (l *Load) flood(ctx context.Context) (s Sample, err error) {
 		if errs[i] != nil {
 			return nil
 		}
-		within(m.conn, prompt)
+		within(m.conn, ioTimeout) // a request that is not sent would count as unanswered
+		m.conn.SetReadDeadline(time.Now().Add(prompt))
 		errs[i] = ask(m.conn, &m.answer, request(l.Case, userKey(i)), want, buf)
 		return nil
 	})
