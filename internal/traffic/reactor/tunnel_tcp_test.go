@@ -17,7 +17,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
+
+	"golang.org/x/sys/unix"
 
 	"roost/internal/core"
 	"roost/internal/format/proxyproto"
@@ -208,6 +209,7 @@ func TestTCPListenerLimitsConnections(t *testing.T) {
 }
 
 // unresponsiveAddr returns an address at which connects hang, because its accept queue is full.
+// With a backlog of 0, the queue holds one connection.
 func unresponsiveAddr(t testing.TB) string {
 	fd, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
 	if err != nil {
@@ -220,13 +222,16 @@ func unresponsiveAddr(t testing.TB) string {
 	}
 	sa, _ := syscall.Getsockname(fd)
 	addr := fmt.Sprintf("127.0.0.1:%d", sa.(*syscall.SockaddrInet4).Port)
-	for {
-		c, err := net.DialTimeout("tcp", addr, 50*time.Millisecond)
-		if err != nil {
-			return addr
-		}
-		t.Cleanup(func() { c.Close() })
+	c, err := net.Dial("tcp", addr)
+	if err != nil {
+		t.Fatal(err)
 	}
+	t.Cleanup(func() { c.Close() })
+	waittest.For(t, "a connection fills the accept queue", func() bool {
+		n, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0)
+		return n == 1
+	})
+	return addr
 }
 
 func TestRawClientIsResetIfAllNodesRefuse(t *testing.T) {
