@@ -33,7 +33,7 @@ routes: [ { pool: fn, key: { from: "header:Device", look_up: %s }, auth: { users
 	put(t, lb.cert, lb.issue(t, "first.test"))
 	lb.testBalancer = start(t, lb.text, testOptions{watches: true})
 	put(t, lb.devices, []byte("d1,g\n"))
-	lb.await("the lookup file is watched", func(s core.Status) bool { return s.Reload.By == ByFile })
+	lb.await("the lookup file is watched", func(s core.Status) bool { return s.Reload.By == ByFile && lb.groups()["d1"] == "g" })
 	put(t, lb.users, []byte("invalid\n"))
 	put(t, lb.cert, lb.issue(t, "old.test"))
 	lb.await("the other files are watched", func(s core.Status) bool { return len(s.UsersProblems) == 1 && certName(s) == "old.test" })
