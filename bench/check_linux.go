@@ -183,9 +183,10 @@ func checkRewrite(c *client) error {
 	return nil
 }
 
-// checkHead checks the request head that a node receives.
+// checkHead checks the request head that a node receives, and that connections to nodes are reused.
+// A proxy need not reuse each one: Go's transport drops a connection after a stall of 50 ms.
 func checkHead(c *client) error {
-	for range 2 {
+	for range 10 {
 		_, content, err := c.do(Case{Path: pathHead}, "seen")
 		if err != nil {
 			return fmt.Errorf("%s: %w", pathHead, err)
