@@ -443,7 +443,11 @@ func TestHandshakeTimesOut(t *testing.T) {
 func TestNoHandshakeOutlivesTheEngine(t *testing.T) {
 	computing := make(chan bool, 1)
 	on := make(chan bool)
-	d := openTLS(t, echo, func(d *tlsProxy, s *core.Snapshot) {
+	endless := func(w http.ResponseWriter, r *http.Request) {
+		w.(http.Flusher).Flush()
+		<-r.Context().Done()
+	}
+	d := openTLS(t, endless, func(d *tlsProxy, s *core.Snapshot) {
 		cert := d.conf.Certificates[0]
 		d.conf.GetCertificate = func(h *tls.ClientHelloInfo) (*tls.Certificate, error) {
 			if h.ServerName == "slow.test" {
@@ -455,7 +459,10 @@ func TestNoHandshakeOutlivesTheEngine(t *testing.T) {
 	})
 	c := d.handshake(d.dial(), d.client())
 	send(t, c, "GET / HTTP/1.1\r\nHost: h\r\n\r\n")
-	readOKBody(t, bufio.NewReader(c)) // so the server has finished this handshake too
+	// The response stays unfinished, because an idle connection may be closed cleanly before the abort.
+	if _, err := http.ReadResponse(bufio.NewReader(c), nil); err != nil {
+		t.Fatal(err)
+	}
 	server, client := net.Pipe()
 	go tls.Client(client, d.client()).Handshake()
 	hello := make([]byte, 4096)
