@@ -2,6 +2,7 @@ package supervisor
 
 import (
 	"maps"
+	"os"
 	"slices"
 	"time"
 
@@ -53,6 +54,7 @@ func (s *supervisor) endNext() {
 	s.leave(next)
 	protocol.CloseAll(s.release(s.keys)) // their clients are refused from now on
 	if len(s.services) == 0 {
+		os.Remove(s.o.Socket) // first, so that a call after the reply to "end" finds no supervisor
 		close(s.over)
 	}
 }

@@ -36,6 +36,17 @@ time.sleep(1000)`, database)
 	h.untilLogged("shop: was killed because it was still running 3 s after SIGTERM")
 }
 
+func TestSocketIsGoneWhenEndReturns(t *testing.T) {
+	t.Parallel()
+	h := newHost(t)
+	if err := h.End(t.Context(), 0); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := os.Stat(h.o.Socket); !os.IsNotExist(err) {
+		t.Errorf("Stat of the socket after End = %v, want it not to exist", err)
+	}
+}
+
 func TestOrphansOfAProgramAreReaped(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()

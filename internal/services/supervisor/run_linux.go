@@ -108,7 +108,6 @@ func Run(ctx context.Context, o Options) (err error) {
 	}
 	s.end(o.shutdownTime())
 	<-s.over
-	os.Remove(o.Socket)
 	s.listener.Close()
 	s.unwatchAll()
 	s.running.Wait()

@@ -143,6 +143,8 @@ func (s *supervisor) answer(ctx context.Context, c *protocol.Conn, q protocol.Re
 		}
 		<-s.over
 		s.forwards.emptying.Wait() // so that the ports are free for the next supervisor
+		// That wait may have used up the second that serve leaves for the reply.
+		c.SetWriteDeadline(time.Now().Add(time.Second))
 	default:
 		err = fmt.Errorf("supervisor version %s does not support %q; upgrade the supervisor", s.o.Version, q.Call)
 	}
