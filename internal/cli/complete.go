@@ -11,7 +11,7 @@ import (
 )
 
 // completeTimeout limits how long shell completion may block.
-const completeTimeout = 500 * time.Millisecond
+const completeTimeout = time.Second
 
 // complete fetches completions from the balancer. On an error or timeout it silently returns none,
 // since a shell is waiting.
