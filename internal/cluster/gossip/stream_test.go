@@ -161,11 +161,18 @@ type recorder struct {
 	sent []byte
 }
 
+// serve relays all connections, because a member repeats a slow dial and may use any of them.
 func (r *recorder) serve(ln net.Listener) {
-	near, err := ln.Accept()
-	if err != nil {
-		return
+	for {
+		near, err := ln.Accept()
+		if err != nil {
+			return
+		}
+		go r.relay(near)
 	}
+}
+
+func (r *recorder) relay(near net.Conn) {
 	defer near.Close()
 	far, err := net.Dial("tcp", r.to)
 	if err != nil {
