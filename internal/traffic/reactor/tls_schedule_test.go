@@ -34,6 +34,15 @@ func (d *tlsProxy) awaitHandshakes(started, queued int) {
 	})
 }
 
+// awaitIdleWorkers waits until no worker is left that could act on a change of the limits.
+func (d *tlsProxy) awaitIdleWorkers() {
+	d.t.Helper()
+	waittest.For(d.t, "the workers have exited", func() (exited bool) {
+		setHandshakeLimits(d.e, func(s *handshakeScheduler) { exited = s.workers == 0 })
+		return exited
+	})
+}
+
 // pausedClient has sent its ClientHello, and reads nothing until finish is called.
 type pausedClient struct {
 	net.Conn
@@ -111,10 +120,7 @@ func TestSlowHandshakesAreAdmittedAndKeptWhileMemoryIsFree(t *testing.T) {
 	d.clock.advance(d.e, handshakeGrace+time.Second) // memory is short, but no client is queued
 	clients = append(clients, d.pausedClient())
 	d.awaitHandshakes(6, 1)
-	waittest.For(t, "the workers have exited", func() (exited bool) {
-		setHandshakeLimits(d.e, func(s *handshakeScheduler) { exited = s.workers == 0 })
-		return exited
-	})
+	d.awaitIdleWorkers()
 	used.Store(30 << 20)
 	d.clock.advance(d.e, handshakeGrace+time.Second)
 	d.awaitHandshakes(7, 0)
@@ -256,6 +262,7 @@ func TestQueueTimeDoesNotShortenAHandshake(t *testing.T) {
 	late := d.pausedClient()
 	d.awaitHandshakes(0, 1)
 	d.clock.advance(d.e, 30*time.Second)
+	d.awaitIdleWorkers()
 	setHandshakeLimits(d.e, func(s *handshakeScheduler) { s.assured = 1 })
 	d.stalledClient().Close() // starts a worker
 	late.reader.Peek(1)
