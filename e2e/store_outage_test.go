@@ -56,7 +56,12 @@ func replaceNodesWithoutStore(t *testing.T, keeps, lastBinary string) {
 	load := goRound(t, 100, ms...)
 	for i := range 3 {
 		listNodes(t, ms, nodes[i:i+4])
-		was = ms[0].places(t) // the new node has taken its share
+		// A new node first waits for one that leaves. Its share must not arrive between two checks.
+		waittest.For(t, "the new node has taken its share", func() bool {
+			return !slices.ContainsFunc(ms[0].status(t).Pools[0].Nodes, func(n core.NodeStatus) bool { return n.Slots == 0 })
+		})
+		agree(t, ms)
+		was = ms[0].places(t)
 		listNodes(t, ms, nodes[i+1:i+4])
 		gone, _, _ := strings.Cut(nodes[i], "=")
 		checkPlaces(gone)
