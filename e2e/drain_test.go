@@ -169,8 +169,11 @@ func TestRequestsOnOpenConnectionsAreServedWhileDraining(t *testing.T) {
 		conn.Close()
 		return "the balancer still accepts connections after SIGTERM"
 	})
+	for _, conn := range conns { // all at once, because idle connections are soon closed
+		sendGet(t, conn, "/after")
+	}
 	for _, conn := range conns {
-		if resp := ask(t, conn, "/after"); !resp.Close {
+		if resp := readEcho(t, conn, "/after"); !resp.Close {
 			t.Error("a response during the drain lacks Connection: close")
 		}
 	}
@@ -182,9 +185,20 @@ func TestRequestsOnOpenConnectionsAreServedWhileDraining(t *testing.T) {
 // ask sends a GET on a connection and reads the whole response.
 func ask(t *testing.T, conn net.Conn, target string) *http.Response {
 	t.Helper()
+	sendGet(t, conn, target)
+	return readEcho(t, conn, target)
+}
+
+func sendGet(t *testing.T, conn net.Conn, target string) {
+	t.Helper()
 	if _, err := fmt.Fprintf(conn, "GET %s HTTP/1.1\r\nHost: a\r\n\r\n", target); err != nil {
 		t.Fatal(err)
 	}
+}
+
+// readEcho reads a response, and checks that it is a 200 with target as its body.
+func readEcho(t *testing.T, conn net.Conn, target string) *http.Response {
+	t.Helper()
 	resp, err := http.ReadResponse(bufio.NewReader(conn), nil)
 	if err != nil {
 		t.Fatal(err)
