@@ -142,7 +142,7 @@ func (k *Keys) recallRound(ctx context.Context, round []recall, linked bool) {
 		awaitsSuccessor := linked && k.awaitsSuccessor()
 		peers, complete := k.reachablePeers()
 		upgrading := k.upgrading()
-		for _, l := range k.links() {
+		for _, l := range k.links(ctx) {
 			if linked && !called[l] {
 				called[l] = true
 				ask(func() [][]byte { return callProcess(ctx, l, processRequest{Recall: question}) })

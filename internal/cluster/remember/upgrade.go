@@ -24,11 +24,11 @@ type processRequest struct {
 }
 
 // links returns the links to the other processes of this balancer.
-func (k *Keys) links() []*upgrade.Link {
+func (k *Keys) links(ctx context.Context) []*upgrade.Link {
 	if l := k.successor.Load(); l != nil {
 		return []*upgrade.Link{l}
 	}
-	return k.o.Older.Answering()
+	return k.o.Older.Answering(ctx)
 }
 
 func callProcess(ctx context.Context, l *upgrade.Link, r processRequest) (batches [][]byte) {
@@ -75,7 +75,7 @@ func (k *Keys) askOlder(ctx context.Context, r choices.Request) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var asking sync.WaitGroup
-	for _, l := range k.o.Older.Answering() {
+	for _, l := range k.o.Older.Answering(ctx) {
 		asking.Go(func() { k.merge(callProcess(ctx, l, processRequest{Recall: recallQuestion{r.Pool: r.Keys}}), true) })
 	}
 	asking.Wait()

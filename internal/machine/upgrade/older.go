@@ -46,7 +46,8 @@ type olderProcess struct {
 	link         *Link
 	open         Open // last reported state
 	reportedAt   time.Time
-	firstMessage chan struct{} // closed after its first message, or when it exits
+	firstMessage chan struct{} // closed after its first message, when it exits, or when TakeOver gives up
+	endWait      func()        // closes firstMessage; may be called repeatedly
 	stop         func()        // stops receiving from the process
 
 	sent map[core.PoolID]*sentPool // used only by tell
@@ -61,8 +62,18 @@ func (o *OlderProcesses) list() []*olderProcess {
 // Exist reports whether there is an older process. It takes no lock.
 func (o *OlderProcesses) Exist() bool { return o.count.Load() > 0 }
 
-// Answering returns the links to the older processes that reply to calls.
-func (o *OlderProcesses) Answering() (links []*Link) {
+// Answering returns the links to the older processes that reply to calls. Only the parent's first
+// message shows which those are, so Answering waits for that message until ctx is done.
+func (o *OlderProcesses) Answering(ctx context.Context) (links []*Link) {
+	o.mu.Lock()
+	parent := o.parent
+	o.mu.Unlock()
+	if parent != nil {
+		select {
+		case <-parent.firstMessage:
+		case <-ctx.Done():
+		}
+	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for _, p := range o.all {
@@ -102,7 +113,9 @@ func (o *OlderProcesses) Attach(links []*Link, start func(string, func(context.C
 	o.start = start
 	o.moved = map[core.PoolID]uint64{}
 	for _, l := range links {
-		o.all = append(o.all, &olderProcess{link: l, firstMessage: make(chan struct{}), stop: func() { l.Close() }, sent: map[core.PoolID]*sentPool{}})
+		p := &olderProcess{link: l, firstMessage: make(chan struct{}), stop: func() { l.Close() }, sent: map[core.PoolID]*sentPool{}}
+		p.endWait = sync.OnceFunc(func() { close(p.firstMessage) })
+		o.all = append(o.all, p)
 	}
 	o.count.Store(int32(len(o.all)))
 	if len(o.all) > 0 {
@@ -122,8 +135,7 @@ func (o *OlderProcesses) listen(p *olderProcess) {
 
 // receive handles messages from p until the link is closed.
 func (o *OlderProcesses) receive(p *olderProcess) {
-	firstMessage := sync.OnceFunc(func() { close(p.firstMessage) })
-	defer firstMessage()
+	defer p.endWait()
 	for {
 		m, err := p.link.Receive(o.Answer)
 		o.mu.Lock()
@@ -144,7 +156,7 @@ func (o *OlderProcesses) receive(p *olderProcess) {
 			}
 		}
 		o.mu.Unlock()
-		firstMessage()
+		p.endWait()
 	}
 }
 
@@ -177,6 +189,7 @@ func (o *OlderProcesses) TakeOver(current InForce) {
 	select {
 	case <-o.parent.firstMessage:
 	case <-limit.C:
+		o.parent.endWait()
 	}
 	for _, p := range o.list() {
 		if p != o.parent {
