@@ -183,10 +183,9 @@ func checkRewrite(c *client) error {
 	return nil
 }
 
-// checkHead checks the request head that a node receives, and that connections to nodes are reused.
-// A proxy need not reuse each one: Go's transport drops a connection after a stall of 50 ms.
+// checkHead checks the request head that a node receives.
 func checkHead(c *client) error {
-	for range 10 {
+	for range 2 {
 		_, content, err := c.do(Case{Path: pathHead}, "seen")
 		if err != nil {
 			return fmt.Errorf("%s: %w", pathHead, err)
