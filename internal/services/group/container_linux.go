@@ -96,7 +96,7 @@ func (g *Group) inNamespace() (found []process, err error) {
 	shared := wanted == namespace("self")
 	parents := map[int]int{}
 	for _, p := range all {
-		if p.state != 'Z' && p.state != 'X' && (shared || namespace(strconv.Itoa(p.pid)) == wanted) {
+		if !p.isZombie() && (shared || namespace(strconv.Itoa(p.pid)) == wanted) {
 			parents[p.pid] = p.parent
 			found = append(found, p)
 		}

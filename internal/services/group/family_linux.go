@@ -1,72 +1,14 @@
 package group
 
 import (
-	"errors"
 	"fmt"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
-
-// process holds fields from /proc/PID/stat.
-type process struct {
-	pid, parent, session int
-	state                byte
-	since                uint64 // start time, to detect PID reuse
-	reaped               uint64 // CPU time of the children that it has waited for, in ticks
-}
-
-func readProcess(pid int) (process, error) {
-	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
-	if err != nil {
-		return process{}, err
-	}
-	// The command name may contain spaces and parentheses.
-	f := strings.Fields(string(text[strings.LastIndexByte(string(text), ')')+1:]))
-	if len(f) < 20 {
-		return process{}, fmt.Errorf("process %d: malformed stat file", pid)
-	}
-	p := process{pid: pid, state: f[0][0]}
-	p.parent, _ = strconv.Atoi(f[1])
-	p.session, _ = strconv.Atoi(f[3])
-	user, _ := strconv.ParseUint(f[13], 10, 64)
-	system, _ := strconv.ParseUint(f[14], 10, 64)
-	p.reaped = user + system
-	p.since, _ = strconv.ParseUint(f[19], 10, 64)
-	return p, nil
-}
-
-// isOutOfDescriptors reports whether err means that too many files are open. The process list is
-// then unknown, and must not be treated as empty.
-func isOutOfDescriptors(err error) bool {
-	return errors.Is(err, unix.EMFILE) || errors.Is(err, unix.ENFILE)
-}
-
-// readProcesses returns all processes on this host.
-func readProcesses() (all []process, err error) {
-	dir, err := os.Open("/proc")
-	if err != nil {
-		return nil, err
-	}
-	defer dir.Close()
-	names, err := dir.Readdirnames(-1)
-	for _, name := range names {
-		pid, e := strconv.Atoi(name)
-		if e != nil {
-			continue
-		}
-		p, e := readProcess(pid)
-		if isOutOfDescriptors(e) {
-			return nil, e
-		} else if e == nil { // otherwise the process has exited
-			all = append(all, p)
-		}
-	}
-	return all, err
-}
 
 // family returns the program's first process and all its live descendants, parents before children.
 // Orphans are reparented to this process. An orphan belongs to the family if it was seen there
@@ -95,7 +37,7 @@ func (g *Group) family() (found []process, err error) {
 	delete(sessions, 0)
 	var take func(p process)
 	take = func(p process) {
-		if p.state == 'Z' || p.state == 'X' {
+		if p.isZombie() {
 			if p.parent == self && p.pid != g.leader {
 				unix.Wait4(p.pid, nil, unix.WNOHANG, nil)
 			}
@@ -129,9 +71,11 @@ func (g *Group) knows(p process) bool {
 	return ok && since == p.since
 }
 
+// execTime limits the wait for an orphan to complete an execve.
+const execTime = 100 * time.Millisecond
+
 func (g *Group) marked(pid int) bool {
-	text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
-	return strings.Contains("\x00"+string(text)+"\x00", "\x00"+g.Environment()+"\x00")
+	return strings.Contains("\x00"+readEnvironment(pid, execTime)+"\x00", "\x00"+g.Environment()+"\x00")
 }
 
 // stopAll returns a function that sends SIGSTOP to all processes, and reports whether all of them
