@@ -111,21 +111,19 @@ func start(t testing.TB, text string, o testOptions) *testBalancer {
 		o.before(lb.Balancer)
 	}
 	ctx, cancel := context.WithCancel(t.Context())
-	up := make(chan struct{})
+	listening := make(chan bool, 2) // the first value counts, because Run may return right after it listens
 	ended := make(chan error, 1)
-	lb.o.Listening = func([]core.ListenerStatus) { close(up) }
+	lb.o.Listening = func([]core.ListenerStatus) { listening <- true }
 	go func() {
 		err := lb.Run(ctx)
 		lb.returned.Store(true)
+		listening <- false
 		ended <- err
 	}()
 	lb.end = sync.OnceValue(func() error { cancel(); return <-ended })
 	t.Cleanup(func() { lb.end() })
-	select {
-	case <-up:
-	case err := <-ended:
-		ended <- err
-		t.Fatalf("Run returned before the balancer was listening: %v", err)
+	if !<-listening {
+		t.Fatalf("Run returned before the balancer was listening: %v", lb.end())
 	}
 	return lb
 }
