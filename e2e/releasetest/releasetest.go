@@ -21,6 +21,7 @@ const releases = `
 0.6.0 4b0eedb1
 0.7.0 b52bd514
 0.8.0 7d3f2c44
+0.9.0 7513d5c2
 `
 
 // First is the number of the first release.
