@@ -226,7 +226,7 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 			b.features.published()
 		}})
 	b.rendered = deploy.New(deploy.Options{State: b.startConfig.State, Log: b.log, Config: b.announced.Config, Status: b.Status, Automatic: b.certs,
-		Lookup: b.hostNames.Lookup, SourcesReady: b.o.SourcesReady, Rendered: b.o.Rendered})
+		Unresolved: b.hostNames.Unresolved, SourcesReady: b.o.SourcesReady, Rendered: b.o.Rendered})
 	b.features = b.newFeatures()
 	return b.peers.Open(b.support.ctx, b.control)
 }

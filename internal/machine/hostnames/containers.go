@@ -1,7 +1,6 @@
 package hostnames
 
 import (
-	"errors"
 	"net"
 	"net/netip"
 	"os"
@@ -13,22 +12,13 @@ import (
 // upstream server, the name of a removed container therefore gets a server failure or no answer. Its last address
 // must not stand in then, because the next container gets it.
 //
-// A name counts as a container's if this process uses an engine's resolver, and shares a network with the address.
-// Other machines may be on that network too, as with macvlan, so a name with a dot is ambiguous: "nas.lan" is a
-// machine, and "catalog.api" a container. After a server failure, it keeps its addresses only while checks connect.
+// The spelling of a name proves nothing: "nas.lan" may be a machine, and "catalog.api" a container. So every address
+// in the engine's network counts as a container's, even that of another machine on it, as with macvlan.
 
-func isContainerName(host string) bool {
-	host = strings.TrimSuffix(host, ".")
-	return !strings.Contains(strings.TrimSuffix(host, ".dns.podman"), ".")
-}
-
-// containerTest returns the function that reports whether addresses belong to a container.
-func containerTest() func([]netip.Addr) bool {
-	conf, _ := os.ReadFile("/etc/resolv.conf") // engines always supply it
-	if !namesEngineResolver(string(conf)) {
-		return func([]netip.Addr) bool { return false }
-	}
-	return isOnOwnNetwork
+// inContainerNetwork reports whether one of addrs is in a network of Docker or Podman that this process has joined.
+func inContainerNetwork(resolvConf string, addrs []netip.Addr) bool {
+	conf, _ := os.ReadFile(resolvConf) // each time, because the engine rewrites it when this process joins a network
+	return namesEngineResolver(string(conf)) && isOnOwnNetwork(addrs)
 }
 
 // namesEngineResolver reports whether a resolv.conf has Docker's server or Podman's domain.
@@ -54,40 +44,4 @@ func isOnOwnNetwork(addrs []netip.Addr) bool {
 		network, _ := netip.ParsePrefix(a.String()) // an invalid prefix contains nothing
 		return slices.ContainsFunc(addrs, network.Contains)
 	})
-}
-
-// meansRemovedContainer reports whether err can be the result of a forwarded query. An engine that is restarting
-// refuses queries instead, and starts no container meanwhile.
-func meansRemovedContainer(err error) bool {
-	e, ok := errors.AsType[*net.DNSError](err)
-	return (ok && e.IsTimeout) || isServerFailure(err)
-}
-
-// isServerFailure reports whether a server has responded with an error code. Package net has no field for that.
-func isServerFailure(err error) bool {
-	e, ok := errors.AsType[*net.DNSError](err)
-	return ok && e.Err == "server misbehaving"
-}
-
-// noteDial records whether Dial has connected to host.
-func (r *Resolver) noteDial(host string, connected bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	n := r.names[host]
-	if n == nil {
-		return
-	}
-	n.connects = connected
-	if n.isRemovedContainer(n.err) {
-		n.usable = false
-		r.publish(n)
-	}
-}
-
-// isRemovedContainer reports whether a query's error means that the name's addresses may pass to another container.
-func (n *name) isRemovedContainer(err error) bool {
-	if n.isContainer {
-		return meansRemovedContainer(err)
-	}
-	return n.onEngineNetwork && !n.connects && isServerFailure(err)
 }

@@ -2,9 +2,11 @@ package hostnames
 
 import (
 	"context"
+	"errors"
 	"net"
 	"net/netip"
 	"slices"
+	"syscall"
 	"time"
 
 	"roost/internal/core"
@@ -22,11 +24,10 @@ func (r *Resolver) Dial(ctx context.Context, d *net.Dialer, network, addr string
 	}
 	began := time.Now()
 	won := r.race(ctx, d, host, addrs, port)
-	r.noteDial(host, won.err == nil)
 	if won.err != nil || time.Since(began) < core.SlowConnect {
 		return won.conn, won.err
 	}
-	addrs, _, err = r.Lookup(ctx, host, timeLeft(ctx))
+	addrs, err = r.Lookup(ctx, host, timeLeft(ctx))
 	if slices.Contains(addrs, won.addr) {
 		return won.conn, nil
 	}
@@ -43,8 +44,7 @@ func (r *Resolver) addressesToDial(ctx context.Context, host string) ([]netip.Ad
 		r.startQuery(host, 0) // so that checks renew a slow resolver's answer before requests have to wait
 		return addrs, nil
 	}
-	addrs, _, err := r.Lookup(ctx, host, timeLeft(ctx))
-	return addrs, err
+	return r.Lookup(ctx, host, timeLeft(ctx))
 }
 
 // connectResult is the outcome of a connect to one address.
@@ -54,7 +54,19 @@ type connectResult struct {
 	err  error
 }
 
-// race applies rule 3. It returns the first connection, or else the error of the first address.
+// outranks reports whether c explains a failed race better than an earlier result. The first address counts most.
+// But silence outranks a refusal, because a node that listens only on IPv4 always refuses at ::1.
+func (c connectResult) outranks(earlier connectResult, first netip.Addr) bool {
+	isSilenceAfterRefusal := isTimeout(c.err) && errors.Is(earlier.err, syscall.ECONNREFUSED)
+	return earlier.err == nil || c.addr == first || isSilenceAfterRefusal
+}
+
+func isTimeout(err error) bool {
+	e, ok := errors.AsType[net.Error](err)
+	return ok && e.Timeout()
+}
+
+// race dials addrs in order, each with a head start. It returns the first connection, or else the failure that outranks the others.
 func (r *Resolver) race(ctx context.Context, d *net.Dialer, host string, addrs []netip.Addr, port uint16) connectResult {
 	ctx, cancel := context.WithCancel(ctx)
 	results := make(chan connectResult)
@@ -67,7 +79,8 @@ func (r *Resolver) race(ctx context.Context, d *net.Dialer, host string, addrs [
 			}
 		}
 	}()
-	first := connectResult{addr: addrs[0]}
+	first := addrs[0]
+	var failure connectResult
 	for len(addrs)+len(running) > 0 {
 		var nextIsDue <-chan time.Time
 		if len(addrs) > 0 {
@@ -85,10 +98,10 @@ func (r *Resolver) race(ctx context.Context, d *net.Dialer, host string, addrs [
 		case result := <-results:
 			i := slices.Index(running, result.addr)
 			running = slices.Delete(running, i, i+1)
-			if result.addr == first.addr {
-				first = result
-			}
 			if result.err != nil {
+				if result.outranks(failure, first) {
+					failure = result
+				}
 				continue
 			}
 			if i > 0 {
@@ -97,7 +110,7 @@ func (r *Resolver) race(ctx context.Context, d *net.Dialer, host string, addrs [
 			return result
 		}
 	}
-	return first
+	return failure
 }
 
 // timeLeft returns the time until the deadline of ctx, or 0 if it has none.

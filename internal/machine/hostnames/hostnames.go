@@ -1,41 +1,37 @@
 // Package hostnames resolves the host names of nodes. It is the only cache of their addresses: health checks,
 // requests and relays share one Resolver, so that requests reach the machine that has passed the checks.
 //
-//  1. An answer serves new connections for a second, or a quarter of that for a container. That is too short for its
-//     addresses to pass to another server. The answers of a slow resolver serve for longer, so that few connections wait for it.
-//  2. While the resolver fails or is late, a name keeps its last addresses. It loses them if it is reported not to
-//     exist. For the name of a container, a failure means the same (containers.go).
+//  1. An address in this process's network of Docker or Podman gets a new connection only if the resolver has just
+//     confirmed it, because it soon passes to another container (containers.go).
+//  2. Any other answer serves for a few seconds, and for as long as the resolver then fails or is late. A name that is
+//     reported not to exist gets no new connections.
 //  3. The addresses are dialed in order, each with a head start, and the first connection wins. Those that have
 //     lately lost such a race come last.
 //  4. A connection that was slow to open is used only if the name still has its address.
 //  5. When a name loses an address, its Generation changes, and older connections get no further requests. That
-//     waits while the answers keep changing, because each then has only a part of the addresses.
+//     waits while the answers keep changing, because each then has only a part of the addresses. A name that
+//     does not exist loses its addresses when its last answer expires.
 package hostnames
 
 import (
 	"context"
-	"errors"
 	"net"
 	"net/netip"
 	"sync"
 	"time"
 )
 
-const (
-	// maxNames bounds the memory for names. The least recently queried name is evicted.
-	maxNames = 4096
-	// queryTimeout bounds a query, in which the resolver may try several servers for 5 s each.
-	queryTimeout = 10 * time.Second
-)
+// maxNames bounds the memory for names. The least recently queried name is evicted.
+const maxNames = 4096
 
 // Resolver resolves host names. It is safe for concurrent use. Create it with New, and call Run once.
 type Resolver struct {
 	// query calls the system's resolver. For strict, see [net.Resolver.StrictErrors].
-	query       func(ctx context.Context, host string, strict bool) ([]netip.Addr, error)
-	isContainer func([]netip.Addr) bool
-	ctx         context.Context // of all queries
-	cancel      context.CancelFunc
-	queries     sync.WaitGroup
+	query      func(ctx context.Context, host string, strict bool) ([]netip.Addr, error)
+	resolvConf string          // path of the resolver's configuration
+	ctx        context.Context // of all queries
+	cancel     context.CancelFunc
+	queries    sync.WaitGroup
 
 	answers sync.Map // from a name to its *answer, for readers that must not lock
 
@@ -45,17 +41,9 @@ type Resolver struct {
 
 // New returns a Resolver that uses the system's resolver.
 func New() *Resolver {
-	r := &Resolver{query: querySystem, isContainer: containerTest(), names: map[string]*name{}}
+	r := &Resolver{query: querySystem, resolvConf: "/etc/resolv.conf", names: map[string]*name{}}
 	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
-}
-
-func querySystem(ctx context.Context, host string, strict bool) ([]netip.Addr, error) {
-	resolver := net.DefaultResolver
-	if strict {
-		resolver = &net.Resolver{StrictErrors: true}
-	}
-	return resolver.LookupNetIP(ctx, "ip", host)
 }
 
 // Run waits until ctx is done. It then cancels the background queries, waits for them and returns nil.
@@ -92,9 +80,9 @@ func (r *Resolver) answerFor(host string) *answer {
 	return a
 }
 
-// Lookup is like Cached, but queries the resolver unless that has just answered. stale is true if the last query has
-// failed, but not if one is only late. timeout is the caller's time for resolving and connecting, or 0 for no limit.
-func (r *Resolver) Lookup(ctx context.Context, host string, timeout time.Duration) (addrs []netip.Addr, stale bool, err error) {
+// Lookup is like Cached, but queries the resolver unless that has just answered. timeout is the caller's time for
+// resolving and connecting, or 0 for no limit.
+func (r *Resolver) Lookup(ctx context.Context, host string, timeout time.Duration) ([]netip.Addr, error) {
 	n, done, wait := r.startQuery(host, timeout)
 	if done != nil {
 		select {
@@ -108,14 +96,27 @@ func (r *Resolver) Lookup(ctx context.Context, host string, timeout time.Duratio
 	isLate := done != nil && n.pending == done
 	switch {
 	case isLate && n.needsAnswer():
-		return nil, false, &net.DNSError{Name: host, Err: "i/o timeout", IsTimeout: true}
+		return nil, &net.DNSError{Name: host, Err: "i/o timeout", IsTimeout: true}
 	case isLate:
 		n.expiresAt = time.Now().Add(freshFor)
 		r.publish(n)
-	case !n.usable:
-		return nil, false, n.err
+	case !n.isUsable():
+		return nil, n.err
 	}
-	return n.ordered(), n.err != nil, nil
+	return n.ordered(), nil
+}
+
+// Unresolved looks up host, and returns its last address if the resolver fails for it. It returns the zero value if
+// the name resolves, does not exist, or has never had an address. It is for other programs, which resolve a name only
+// when they load their file. Such a program follows no container anyway, so the address of a container is returned too.
+func (r *Resolver) Unresolved(ctx context.Context, host string, timeout time.Duration) netip.Addr {
+	r.Lookup(ctx, host, timeout) // the name stores the result
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if n := r.names[host]; n != nil && n.err != nil && n.exists {
+		return n.addrs[0]
+	}
+	return netip.Addr{}
 }
 
 // startQuery ensures that host has a new answer, or that a query is in progress. done is then closed when the
@@ -126,51 +127,31 @@ func (r *Resolver) startQuery(host string, timeout time.Duration) (n *name, done
 	n = r.nameFor(host)
 	switch {
 	case n.pending != nil:
-	case n.usable && time.Since(n.answeredAt) < freshFor:
+	case time.Since(n.answeredAt) < freshFor:
 	case r.ctx.Err() != nil:
 		n.err = r.ctx.Err()
 	default:
 		n.pending = make(chan struct{})
 		n.queriedAt = time.Now()
-		last := n.ordered()
-		r.queries.Go(func() { r.refresh(n, last) })
+		q := question{host: host, last: n.ordered(), isUrgent: n.needsAnswer()}
+		r.queries.Go(func() { r.refresh(n, q) })
 	}
 	return n, n.pending, n.waitTime(timeout)
 }
 
-// refresh queries a name, and stores the result. last holds its current addresses.
-func (r *Resolver) refresh(n *name, last []netip.Addr) {
-	ctx, cancel := context.WithTimeout(r.ctx, queryTimeout)
-	defer cancel()
-	addrs, err := r.queryAllFamilies(ctx, n.host, last)
-	if err == nil && len(addrs) == 0 {
-		err = &net.DNSError{Name: n.host, Err: "no address", IsNotFound: true}
-	}
+// refresh queries a name, and stores the result.
+func (r *Resolver) refresh(n *name, q question) {
+	addrs, err := r.resolve(q)
+	isContainer := err == nil && inContainerNetwork(r.resolvConf, addrs)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if err == nil {
-		n.setAddresses(addrs, r.isContainer)
+		n.setAddresses(addrs, isContainer)
 	}
 	n.endQuery(err)
 	r.publish(n)
 	close(n.pending)
 	n.pending = nil
-}
-
-// queryAllFamilies queries a name whose current addresses are last. Package net hides a failed query for one family. It also
-// reports a name as missing if the query with the right search domain has failed, and the bare name does not exist. A strict
-// query reveals both. It is not the default, because some servers fail all AAAA queries.
-func (r *Resolver) queryAllFamilies(ctx context.Context, host string, last []netip.Addr) ([]netip.Addr, error) {
-	addrs, err := r.query(ctx, host, false)
-	lost := ofMissingFamilies(last, addrs)
-	if len(lost) == 0 || (err != nil && !isGone(err)) {
-		return addrs, err
-	}
-	strict, strictErr := r.query(ctx, host, true)
-	if strictErr != nil && err == nil {
-		return append(addrs, lost...), nil
-	}
-	return strict, strictErr
 }
 
 // NoteOvertaken records that addresses of host had not responded when a later one connected.
@@ -196,7 +177,7 @@ func (r *Resolver) Addresses() map[string][]netip.Addr {
 	defer r.mu.Unlock()
 	all := make(map[string][]netip.Addr, len(r.names))
 	for host, n := range r.names {
-		if n.usable {
+		if n.isUsable() {
 			all[host] = n.addrs
 		}
 	}
@@ -209,9 +190,7 @@ func (r *Resolver) Restore(all map[string][]netip.Addr) {
 	defer r.mu.Unlock()
 	for host, addrs := range all {
 		if r.names[host] == nil && len(addrs) > 0 {
-			n := r.nameFor(host)
-			n.setAddresses(addrs, r.isContainer)
-			n.connects = true // until the first check
+			r.nameFor(host).setAddresses(addrs, inContainerNetwork(r.resolvConf, addrs))
 		}
 	}
 }
@@ -238,9 +217,4 @@ func (r *Resolver) evictLeastRecent() {
 	}
 	delete(r.names, oldest.host)
 	r.answers.Delete(oldest.host)
-}
-
-func isGone(err error) bool {
-	e, ok := errors.AsType[*net.DNSError](err)
-	return ok && e.IsNotFound
 }

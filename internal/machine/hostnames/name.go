@@ -8,16 +8,11 @@ import (
 )
 
 const (
-	// An answer serves for lifetimeFactor times as long as the resolver needs for a query, so that about one new
-	// connection in a hundred waits. minLifetime and maxLifetime bound that time. With less, a few busy names
-	// exceed the rate limits of common resolvers.
-	lifetimeFactor = 100
-	minLifetime    = time.Second
-	maxLifetime    = 5 * time.Second
-	// freshFor is how long an answer is too new to be repeated. It is also the lifetime for the name of a container.
+	// lifetime is how long an answer serves new connections. With much less, a few busy names exceed the rate limits of
+	// common resolvers.
+	lifetime = 5 * time.Second
+	// freshFor is how long an answer is too new to be repeated. It is also the lifetime for a container.
 	freshFor = 250 * time.Millisecond
-	// timedQueries is the number of recent queries of which the fastest counts. A cache misses now and then.
-	timedQueries = 3
 
 	// A call waits for a name with addresses for its timeout divided by waitDivisor, which leaves
 	// time to connect, and for at most maxWait.
@@ -44,13 +39,11 @@ type answer struct {
 type name struct {
 	host        string
 	addrs       []netip.Addr // of the last successful query
-	usable      bool         // addrs may be dialed
-	isContainer bool
-	expiresAt   time.Time
+	exists      bool         // it has addrs, and has not been reported missing since
+	isContainer bool         // see inContainerNetwork
+	confirmedAt time.Time    // of addrs; zero once a missing name has lost them
+	expiresAt   time.Time    // when a new connection needs a new query
 	overtakenAt map[netip.Addr]time.Time
-
-	onEngineNetwork bool // it may be a container's name, even if isContainer is false
-	connects        bool // the last Dial has connected
 
 	generation uint32
 	hasLost    bool        // it has lost an address in this generation
@@ -59,22 +52,24 @@ type name struct {
 	queriedAt time.Time     // start of the latest query
 	pending   chan struct{} // closed when the query in progress ends; nil if there is none
 
-	answeredAt   time.Time       // end of the last finished query
-	queryTimes   []time.Duration // of the latest queries, oldest first
-	err          error           // of the last finished query
-	failingSince time.Time       // valid if err is set
+	answeredAt   time.Time     // end of the last finished query
+	queryTime    time.Duration // of the last finished query
+	err          error         // of the last finished query
+	failingSince time.Time     // valid if err is set
+}
+
+// isUsable reports whether the name's addresses may be dialed.
+func (n *name) isUsable() bool {
+	isUnconfirmedContainer := n.isContainer && n.err != nil
+	return n.exists && !isUnconfirmedContainer
 }
 
 // setAddresses applies a successful answer.
-func (n *name) setAddresses(answered []netip.Addr, isContainer func([]netip.Addr) bool) {
+func (n *name) setAddresses(answered []netip.Addr, isContainer bool) {
 	addrs := alternateFamilies(answered)
+	n.isContainer = isContainer
 	isMissing := func(old netip.Addr) bool { return !slices.Contains(addrs, old) }
-	loses := slices.ContainsFunc(n.addrs, isMissing)
-	if loses || !n.usable {
-		n.onEngineNetwork = isContainer(addrs)
-		n.isContainer = n.onEngineNetwork && isContainerName(n.host)
-	}
-	if loses {
+	if slices.ContainsFunc(n.addrs, isMissing) {
 		n.hasLost = true
 		n.losses = appendRecent(n.losses, time.Now(), rotationLosses)
 	}
@@ -83,14 +78,8 @@ func (n *name) setAddresses(answered []netip.Addr, isContainer func([]netip.Addr
 		n.generation++
 	}
 	n.addrs = addrs
-	n.usable = true
-}
-
-// ofMissingFamilies returns those of the last addresses of whose family an answer has none.
-func ofMissingFamilies(last, answered []netip.Addr) []netip.Addr {
-	return slices.DeleteFunc(slices.Clone(last), func(old netip.Addr) bool {
-		return slices.ContainsFunc(answered, func(a netip.Addr) bool { return a.Unmap().Is4() == old.Is4() })
-	})
+	n.exists = true
+	n.confirmedAt = time.Now()
 }
 
 // rotates reports whether each answer seems to have only a part of the name's addresses.
@@ -100,27 +89,37 @@ func (n *name) rotates() bool {
 
 // endQuery records the end of a query. err is nil if setAddresses has had its answer.
 func (n *name) endQuery(err error) {
-	if isGone(err) || n.isRemovedContainer(err) {
-		n.usable = false
+	if isGone(err) {
+		n.noteMissing()
 	}
 	if n.err == nil {
 		n.failingSince = n.queriedAt
 	}
 	n.err = err
 	n.answeredAt = time.Now()
-	n.queryTimes = appendRecent(n.queryTimes, n.answeredAt.Sub(n.queriedAt), timedQueries)
+	n.queryTime = n.answeredAt.Sub(n.queriedAt)
 	n.expiresAt = n.answeredAt.Add(n.lifetime())
+}
+
+// noteMissing records that the name does not exist. Its open connections stay in use until its last answer expires,
+// because the report may be a brief error. They must not stay longer, because the last ones may lead to the next owner of the address.
+func (n *name) noteMissing() {
+	n.exists = false
+	if !n.confirmedAt.IsZero() && time.Since(n.confirmedAt) >= n.lifetime() {
+		n.confirmedAt = time.Time{}
+		n.generation++
+	}
 }
 
 func (n *name) lifetime() time.Duration {
 	if n.isContainer {
 		return freshFor
 	}
-	return min(max(lifetimeFactor*slices.Min(n.queryTimes), minLifetime), maxLifetime)
+	return lifetime
 }
 
 // needsAnswer reports whether the name has no addresses that could stand in for a late answer.
-func (n *name) needsAnswer() bool { return !n.usable || n.isContainer }
+func (n *name) needsAnswer() bool { return !n.exists || n.isContainer }
 
 // waitTime returns how long a caller with the given timeout waits for the query in progress.
 func (n *name) waitTime(timeout time.Duration) time.Duration {
@@ -131,7 +130,7 @@ func (n *name) waitTime(timeout time.Duration) time.Duration {
 	if timeout > 0 {
 		wait = min(wait, timeout/waitDivisor)
 	}
-	wasJustLate := time.Since(n.answeredAt) < queryTimeout && n.queryTimes[len(n.queryTimes)-1] > wait
+	wasJustLate := time.Since(n.answeredAt) < queryTimeout && n.queryTime > wait
 	if wasJustLate {
 		return 0
 	}
@@ -150,7 +149,7 @@ func (n *name) noteOvertaken(addrs []netip.Addr) {
 
 // ordered returns the addresses in the order for dialing, or nil if the name has none.
 func (n *name) ordered() []netip.Addr {
-	if !n.usable {
+	if !n.isUsable() {
 		return nil
 	}
 	demotedAt := func(addr netip.Addr) time.Time {

@@ -17,7 +17,7 @@ func TestNextProcessKeepsTheAddressesWhileTheResolverFails(t *testing.T) {
 	defer next.queries.Wait()
 	old.Lookup(t.Context(), "node.test", 0)
 	next.Restore(old.Addresses())
-	if got, stale, err := next.Lookup(t.Context(), "node.test", 0); !slices.Equal(got, want) || !stale || err != nil {
-		t.Errorf("Lookup = %v, %v, %v; want the stale addresses %v", got, stale, err, want)
+	if got, err := next.Lookup(t.Context(), "node.test", 0); !slices.Equal(got, want) || err != nil {
+		t.Errorf("Lookup = %v, %v; want the old addresses %v", got, err, want)
 	}
 }

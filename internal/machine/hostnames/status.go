@@ -17,7 +17,7 @@ func (r *Resolver) Describe(s *core.Status) {
 	var first *name
 	failing := 0
 	for _, n := range r.names {
-		if n.err == nil || !n.usable || time.Since(n.answeredAt) >= reportFor {
+		if n.err == nil || !n.isUsable() || time.Since(n.answeredAt) >= reportFor {
 			continue
 		}
 		failing++

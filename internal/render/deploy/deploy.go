@@ -29,8 +29,8 @@ type Options struct {
 	Status func() core.Status  // provides nodes, node sources and cluster members
 
 	Automatic Automatic // may be nil
-	// Lookup resolves a host name, as in package hostnames. It may be nil.
-	Lookup func(ctx context.Context, host string, timeout time.Duration) (addrs []netip.Addr, stale bool, err error)
+	// Unresolved returns the last address of a host name for which the resolver fails, as in package hostnames. It may be nil.
+	Unresolved func(ctx context.Context, host string, timeout time.Duration) netip.Addr
 
 	// SourcesReady reports whether everything that supplies nodes has responded. Until then, a file with
 	// servers is not replaced by one without. If SourcesReady is nil, the condition is that all node

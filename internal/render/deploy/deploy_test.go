@@ -238,23 +238,17 @@ func TestHAProxyFileHasTheLastAddressWhileTheResolverFails(t *testing.T) {
 	f.config.Listeners = []core.Listener{{Name: "web", Address: ":80", Routes: f.config.Routes}}
 	f.start()
 	f.known.Pools[0].Nodes = []core.NodeStatus{{ID: "a", Address: "app:3000", Weight: 1}}
-	renderWith := func(stale bool, err error) *render.Output {
-		f.o.Lookup = func(context.Context, string, time.Duration) ([]netip.Addr, bool, error) {
-			return []netip.Addr{netip.MustParseAddr("192.0.2.1")}, stale, err
-		}
+	renderWith := func(last netip.Addr) *render.Output {
+		f.o.Unresolved = func(context.Context, string, time.Duration) netip.Addr { return last }
 		f.rerender(t.Context())
 		return f.wanted
 	}
-	unknown := renderWith(false, errors.New("server failure"))
-	resolved := renderWith(false, nil)
-	if resolved.Mark != unknown.Mark {
-		t.Error("a name without an address changed the mark, so a working HAProxy would be reloaded without that server")
-	}
-	stale := renderWith(true, nil)
+	resolved := renderWith(netip.Addr{})
+	stale := renderWith(netip.MustParseAddr("192.0.2.1"))
 	if !bytes.Contains(stale.Text, []byte("init-addr 192.0.2.1")) || stale.Mark != resolved.Mark {
 		t.Errorf("during the outage, want the last address and the mark %s, got %s:\n%s", resolved.Mark, stale.Mark, stale.Text)
 	}
-	if after := renderWith(false, nil); !bytes.Equal(after.Text, resolved.Text) {
+	if after := renderWith(netip.Addr{}); !bytes.Equal(after.Text, resolved.Text) {
 		t.Errorf("after the outage, want the earlier file, got:\n%s", after.Text)
 	}
 }

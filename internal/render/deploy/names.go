@@ -26,7 +26,7 @@ func (t *target) namesHaveChanged(ctx context.Context) bool {
 // findUnresolved returns [render.Machine.Unresolved] for the nodes that are not down.
 func (t *target) findUnresolved(ctx context.Context) map[string]netip.Addr {
 	t.resolvedAt = time.Now()
-	if t.name != core.HAProxy || t.o.Lookup == nil {
+	if t.name != core.HAProxy || t.o.Unresolved == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
@@ -36,11 +36,11 @@ func (t *target) findUnresolved(ctx context.Context) map[string]netip.Addr {
 	unresolved := map[string]netip.Addr{}
 	for host := range hostNames(t.pools) {
 		lookups.Go(func() {
-			addrs, stale, err := t.o.Lookup(ctx, host, lookupTimeout)
+			last := t.o.Unresolved(ctx, host, lookupTimeout)
 			mu.Lock()
 			defer mu.Unlock()
-			if err == nil && stale {
-				unresolved[host] = addrs[0]
+			if last.IsValid() {
+				unresolved[host] = last
 			}
 		})
 	}

@@ -305,9 +305,11 @@ func (l *loop) addrFailed(d *dialing, errno syscall.Errno) {
 }
 
 // addConnectError records a failed connect to d.addrs[i]. The first address takes precedence, even if it ends last,
-// because a refusal by a spare address does not show that the node is down.
+// because a refusal by a spare address does not show that the node is down. Nor does a refusal beside a silent
+// address: a node that listens only on IPv4 always refuses at ::1.
 func (d *dialing) addConnectError(i int, errno syscall.Errno) {
-	if i == 0 {
+	isSilenceAfterRefusal := errno == syscall.ETIMEDOUT && d.fault == core.FaultRefused
+	if i == 0 || isSilenceAfterRefusal {
 		d.err = nil
 	}
 	err := fmt.Errorf("connect: %w", errno)

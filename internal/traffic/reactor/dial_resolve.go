@@ -18,7 +18,7 @@ type Resolver interface {
 	// Generation changes when the open connections to host must not be reused.
 	Generation(host string) uint32
 	// Lookup returns the current addresses of host for a dial with the given timeout, which is 0 for no limit.
-	Lookup(ctx context.Context, host string, timeout time.Duration) (addrs []netip.Addr, stale bool, err error)
+	Lookup(ctx context.Context, host string, timeout time.Duration) ([]netip.Addr, error)
 	// NoteOvertaken records that addresses of host had not responded when a later one connected.
 	NoteOvertaken(host string, addrs []netip.Addr)
 	// Dial is like d.DialContext, but uses the methods above for a host name.
@@ -32,9 +32,8 @@ func (systemResolver) Cached(string) []netip.Addr         { return nil }
 func (systemResolver) Generation(string) uint32           { return 0 }
 func (systemResolver) NoteOvertaken(string, []netip.Addr) {}
 
-func (systemResolver) Lookup(ctx context.Context, host string, _ time.Duration) ([]netip.Addr, bool, error) {
-	addrs, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
-	return addrs, false, err
+func (systemResolver) Lookup(ctx context.Context, host string, _ time.Duration) ([]netip.Addr, error) {
+	return net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 }
 
 func (systemResolver) Dial(ctx context.Context, d *net.Dialer, network, addr string) (net.Conn, error) {
@@ -98,7 +97,7 @@ func (l *loop) startLookup(host string, timeout time.Duration) {
 	l.engine.background.Go(func() {
 		ctx, cancel := context.WithTimeout(l.engine.ctx, lookupTimeout)
 		defer cancel()
-		addrs, _, err := l.engine.resolver().Lookup(ctx, host, timeout)
+		addrs, err := l.engine.resolver().Lookup(ctx, host, timeout)
 		l.post(func(l *loop) { l.lookupDone(host, addrs, err) })
 	})
 }

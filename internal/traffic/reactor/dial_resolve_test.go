@@ -37,12 +37,12 @@ func (r *fakeResolver) NoteOvertaken(_ string, addrs []netip.Addr) {
 }
 
 // Lookup never returns, so that the test decides when the loop gets a result.
-func (r *fakeResolver) Lookup(context.Context, string, time.Duration) ([]netip.Addr, bool, error) {
+func (r *fakeResolver) Lookup(context.Context, string, time.Duration) ([]netip.Addr, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.lookups++
 	runtime.Goexit()
-	return nil, false, nil
+	return nil, nil
 }
 
 func (r *fakeResolver) Dial(context.Context, *net.Dialer, string, string) (net.Conn, error) {
@@ -129,6 +129,35 @@ func TestSilenceOfTheFirstAddressIsNotReportedAsARefusal(t *testing.T) {
 		t.Errorf("record = %+v, want FaultConnect and all sockets closed", s.last())
 	}
 	s.answerLookup(nil, "192.0.2.34") // a failed dial renews the addresses
+}
+
+// A node that listens only on IPv4 always refuses at ::1. That must not turn its pause into a crash.
+func TestRefusalCountsOnlyIfNoAddressIsSilent(t *testing.T) {
+	for name, c := range map[string]struct {
+		refusesAfter time.Duration // the first address
+		second       syscall.Errno // 0 for silence
+		want         core.Fault
+	}{
+		"second is silent":                 {0, 0, core.FaultConnect},
+		"late refusal, second is silent":   {time.Second, 0, core.FaultConnect},
+		"both refuse":                      {0, syscall.ECONNREFUSED, core.FaultRefused},
+		"no route for the second's family": {0, syscall.ENETUNREACH, core.FaultRefused},
+	} {
+		s := newTestLoop(t, oneTry, slowName+":80")
+		s.resolveTo("::1", "127.0.0.1")
+		s.dialsHang = true
+		s.client(1<<20, getRequest)
+		s.run(c.refusesAfter, nil)
+		s.node(0).finishConnect(syscall.ECONNREFUSED)
+		s.turns(2)
+		if c.second != 0 {
+			s.node(1).finishConnect(c.second)
+		}
+		s.run(5*time.Second, nil)
+		if got := s.last().Fault; got != c.want {
+			t.Errorf("%s: fault = %v, want %v", name, got, c.want)
+		}
+	}
 }
 
 func TestSlowConnectIsUsedOnlyIfTheNameStillHasItsAddress(t *testing.T) {
