@@ -209,7 +209,7 @@ type instance struct {
 		Port        int
 		Weights     struct{ Passing, Warning int }
 	}
-	Checks []struct{ CheckID, Status string }
+	Checks []struct{ Status string }
 }
 
 func (s *Source) answer(all []instance) (a nodelist.Answer) {
@@ -224,9 +224,7 @@ func (s *Source) answer(all []instance) (a nodelist.Answer) {
 			a.Notes = append(a.Notes, fmt.Sprintf("instance %s on %s is left out: it is registered without a port", in.Service.ID, in.Node.Node))
 			continue
 		}
-		maintained := false
-		for _, c := range in.Checks {
-			maintained = maintained || c.CheckID == "_node_maintenance" || strings.HasPrefix(c.CheckID, "_service_maintenance")
+		for _, c := range in.Checks { // maintenance is a critical check too
 			switch c.Status {
 			case "critical":
 				e.Unready = true
@@ -234,9 +232,7 @@ func (s *Source) answer(all []instance) (a nodelist.Answer) {
 				e.Weight = in.Service.Weights.Warning
 			}
 		}
-		if !maintained {
-			a.Entries = append(a.Entries, e)
-		}
+		a.Entries = append(a.Entries, e)
 	}
 	if len(all) == 0 { // Consul omits instances that the token may not read
 		a.Notes = []string{fmt.Sprintf("Consul has no service %s, or CONSUL_HTTP_TOKEN may not read it or its nodes", s.conf.Name)}

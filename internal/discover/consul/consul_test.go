@@ -158,6 +158,21 @@ func TestChecksAndWeightsAreApplied(t *testing.T) {
 	}
 }
 
+// A node that is left out would lose its tenants at once.
+func TestInstanceInMaintenanceIsListedAsNotReady(t *testing.T) {
+	t.Parallel()
+	for _, id := range []string{"_node_maintenance", "_service_maintenance:api"} {
+		checks := fmt.Sprintf(`,"Checks":[{"CheckID":%q,"Status":"critical"}]`, id)
+		var all []instance
+		if err := json.Unmarshal([]byte(list(instanceAt("10.0.0.1", 80, checks))), &all); err != nil {
+			t.Fatal(err)
+		}
+		if got := New(core.NodeSource{Name: "api"}, NewLimits()).answer(all).Entries; len(got) != 1 || !got[0].Unready {
+			t.Errorf("entries with the check %s = %+v, want one that is not ready", id, got)
+		}
+	}
+}
+
 func TestConsulEnvironmentVariablesAreUsed(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "token")
