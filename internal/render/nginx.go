@@ -431,9 +431,9 @@ func (n *nginx) proxyPass(b *writer, pool core.PoolRef, uri string, timeout time
 	b.line("\t\tproxy_pass %s://%s%s;", scheme, n.names[pool], uri)
 	b.line("\t\tproxy_connect_timeout %s;", duration(p.Settings.ConnectTimeout))
 	b.line("\t\tproxy_read_timeout %s;", duration(timeout))
-	if size := p.Settings.BufferBody; size > 0 {
+	if p.Settings.BufferBody > 0 {
+		// Leave client_body_buffer_size alone: each request gets such a buffer, and nothing limits their sum.
 		b.line("\t\tproxy_request_buffering on;")
-		b.line("\t\tclient_body_buffer_size %d;", size)
 	}
 	b.line("\t\tproxy_next_upstream_tries %d;", max(p.Settings.MaxTries, 1))
 	b.line("\t}")

@@ -341,10 +341,13 @@ pools:
 func TestBufferBodyIsRendered(t *testing.T) {
 	cfg := load(t, t.TempDir(), "minimal")
 	cfg.Pools[0].Settings.BufferBody = 1 << 20
-	for program, want := range map[string]string{"nginx": "client_body_buffer_size 1048576;", "haproxy": "http-request wait-for-body"} {
+	for program, want := range map[string]string{"nginx": "proxy_request_buffering on;", "haproxy": "http-request wait-for-body"} {
 		text := programs[program](cfg).Text
 		if !bytes.Contains(text, []byte(want)) {
 			t.Errorf("the file for %s lacks %q:\n%s", program, want, text)
+		}
+		if bytes.Contains(text, []byte("1048576")) {
+			t.Errorf("the file for %s has a buffer of the body's size, whose copies would fill the memory:\n%s", program, text)
 		}
 		t.Run(program, func(t *testing.T) { accepts(t, program, text) })
 	}
