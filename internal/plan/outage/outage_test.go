@@ -48,6 +48,12 @@ func (l *timeline) request(seconds int, symptom Symptom) {
 	}
 }
 
+// failUnseen lets requests fail, and then a check pass.
+func (l *timeline) failUnseen(seconds int) {
+	l.request(seconds, Errors)
+	l.check(1, None)
+}
+
 func (l *timeline) agree(seconds int, f Findings) {
 	for range seconds {
 		l.step(None, func(Observation) { l.Agree(l.Now, f) })
@@ -130,6 +136,43 @@ func TestChecksUntilSessionsLeave(t *testing.T) {
 			l.request(20, Errors)
 			l.check(1, None)
 		}, Errors, 10},
+		{"nor does it after a brief failure of the check", func(l *timeline) {
+			l.failUnseen(20)
+			l.check(2, Errors)
+			l.check(1, None)
+		}, Errors, 7},
+		{"nor after a brief silence of the check", func(l *timeline) {
+			l.failUnseen(20)
+			l.check(2, Silence)
+			l.check(1, None)
+		}, Errors, 7},
+		{"a check that has failed with the requests does", func(l *timeline) {
+			l.request(2, Errors)
+			l.check(20, Errors)
+			l.check(1, None)
+		}, Errors, 31},
+		{"so does a check that has failed for long", func(l *timeline) {
+			l.failUnseen(5)
+			l.check(29, Errors)
+			l.check(1, None)
+		}, Errors, 31},
+		{"so does a restart", func(l *timeline) {
+			l.failUnseen(20)
+			l.check(1, Refusal)
+			l.check(1, Errors)
+			l.check(1, None)
+		}, Errors, 31},
+		{"so does a restart of the machine", func(l *timeline) {
+			l.failUnseen(10)
+			l.check(10, Silence)
+			l.check(1, None)
+		}, Errors, 31},
+		{"so does a good request while the check fails", func(l *timeline) {
+			l.failUnseen(20)
+			l.check(1, Errors)
+			l.request(1, None)
+			l.check(1, None)
+		}, Errors, 31},
 		{"a passed check disproves a refusal", func(l *timeline) {
 			l.request(1, Refusal)
 			l.check(1, None)

@@ -34,6 +34,7 @@ const (
 // outlast its cause, or end while the cause remains. The zero value is a node that works.
 type Record struct {
 	failures     run // of checks and requests, with any symptom
+	unseenErrors run // failures as of the last check that passed in spite of the errors of requests
 	missedChecks run // without a response
 	lapses       run // silences with only short gaps between them
 	silence      silence
@@ -80,13 +81,31 @@ func (r *Record) NoteCheck(o Observation, usesTrafficPort bool) {
 	switch {
 	case o.Symptom != None:
 		r.fail(o)
-	case r.lastCheck != None, r.symptom == Refusal, r.symptom == Silence && usesTrafficPort:
+	case r.lastCheck != None:
+		r.endFailedChecks(o.At)
+	case r.symptom == Refusal, r.symptom == Silence && usesTrafficPort:
 		r.end()
-		fallthrough
-	default:
+	case r.lastRequests == Errors:
+		r.unseenErrors = r.failures
+	}
+	if o.Symptom == None {
 		r.passedAt = o.At
 	}
 	r.lastCheck = o.Symptom
+}
+
+// endFailedChecks records that the check passes again. That usually ends the outage, because requests have failed for
+// the same cause. But if the check has just passed in spite of their errors, it cannot show that those are over.
+func (r *Record) endFailedChecks(now mono.Time) {
+	unseen := r.unseenErrors
+	isRecent := unseen.first != 0 && now.Sub(unseen.last) <= sessionGrace
+	if !isRecent || r.silence.counts {
+		r.end()
+		return
+	}
+	r.failures = unseen
+	r.silence = silence{}
+	r.symptom = Errors
 }
 
 // NoteRequests records the result of requests. A good response does not disprove a failed check.
@@ -96,6 +115,7 @@ func (r *Record) NoteRequests(o Observation) {
 	case o.Symptom == None && r.lastCheck == None:
 		r.end()
 	case o.Symptom == None:
+		r.unseenErrors = run{}
 		if r.lastCheck != Hang { // the kernel accepts raw connections for a hung program
 			r.silence = silence{}
 		}
@@ -112,6 +132,9 @@ func (r *Record) fail(o Observation) {
 		r.end()
 	}
 	r.failures.extend(o.At)
+	if o.Symptom == Refusal { // the process that had the errors is gone
+		r.unseenErrors = run{}
+	}
 	if o.Symptom == Silence && o.Unhealthy {
 		r.noteLapse(o.At)
 	}
@@ -129,6 +152,7 @@ func (r *Record) fail(o Observation) {
 
 func (r *Record) end() {
 	r.failures = run{}
+	r.unseenErrors = run{}
 	r.paused = 0
 	r.silence = silence{}
 	r.symptom = None

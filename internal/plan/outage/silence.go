@@ -128,6 +128,7 @@ func (r *Record) NoteRelayed(now mono.Time) {
 	if r.silence.first != 0 {
 		r.silence.first = max(r.silence.first, now.Add(-noticeTime))
 		r.failures = run{now, now}
+		r.unseenErrors = run{}
 		r.lapses = run{}
 		r.paused = 0
 		r.forgetWitness()
