@@ -10,15 +10,15 @@ import (
 	"roost/internal/core/sourcekind"
 )
 
-// A node that fails stays in the file, but a source stops offering it. That must not change what the node keeps. So
-// such a node is awaited: it gets neither requests nor checks, because its address may have passed to another
-// program, but it stays in the table until package outage gives up its groups. That applies to:
+// A node that fails stays in the file, but a source stops offering it. That must not move tenants from their data. So
+// in a pool that stores data, such a node is awaited: it gets neither requests nor checks, because its address may have
+// passed to another program, but it stays in the table until package outage gives up its groups. That applies to:
 //
 //   - a node that its source lists as not ready,
-//   - in a pool that stores data, also a node that is no longer listed, but could return under its name.
+//   - a node that is no longer listed, but could return under its name.
 //
-// Other rooms do not wait for a node that is no longer listed, because that would delay each scale-in. Every
-// balancer follows these rules, and the leader's table ends the wait for all.
+// Other rooms do not wait. A pod that crashes in a loop would keep them without a node for most of the time, and each
+// scale-in would be delayed. Every balancer follows these rules, and the leader's table ends the wait for all.
 
 // waitState is the state of a node that is not listed.
 type waitState uint8
@@ -41,7 +41,9 @@ func (w *World) findAwaited(now mono.Time, cfg *core.Config, merged []core.Pool,
 
 func (w *World) awaitedNodes(now mono.Time, conf, merged *core.Pool, listings []core.Listing) (nodes []core.Node) {
 	t := w.cluster.tables[conf.ID]
-	if t == nil || conf.Settings.Moves.Rate == 0 || conf.Settings.Moves.Grace == 0 {
+	moves := conf.Settings.Moves
+	awaitsNodes := moves.StoresData() && moves.Rate > 0 && moves.Grace > 0
+	if t == nil || !awaitsNodes {
 		return nil
 	}
 	offered := make(map[core.NodeID]bool, len(merged.Intent.Nodes))
@@ -62,8 +64,8 @@ func (w *World) awaitedNodes(now mono.Time, conf, merged *core.Pool, listings []
 		if p != nil && p.mover != nil {
 			n = p.allNodes[r.ID]
 		}
-		holdsData := conf.Settings.Moves.StoresData() && mayReturn(conf, r.ID, n) && !isStandby(listings, conf.ID, r.ID)
-		if !notReady[r.ID] && !holdsData {
+		isExpected := notReady[r.ID] || (mayReturn(conf, r.ID, n) && !isStandby(listings, conf.ID, r.ID))
+		if !isExpected {
 			continue
 		}
 		if n != nil && !observed {

@@ -54,9 +54,9 @@ func TestWhichGroupsWaitForANodeThatIsNotOffered(t *testing.T) {
 	}{
 		"tenants, not ready":  {withTenants, "a", true},
 		"tenants, gone":       {withTenants, "", true},
-		"rooms, not ready":    {withGrace, "a", true},
+		"rooms, not ready":    {withGrace, "a", false},
 		"rooms, gone":         {withGrace, "", false},
-		"meetings, not ready": {meetings, "a", true},
+		"meetings, not ready": {meetings, "a", false},
 		"meetings, gone":      {meetings, "", false},
 		"no grace":            {nil, "a", false},
 	} {
@@ -161,11 +161,13 @@ func TestNodeThatHasLeftTheFileBeforeARestartIsNotAwaited(t *testing.T) {
 }
 
 func TestGroupsOfARemovedNodeDoNotWaitForOneThatIsNotReady(t *testing.T) {
-	s, owners := onPods(t, withGrace)
+	s, owners := onPods(t, withTenants)
 	began := owners()
 	s.do(pods("bc", "a", ""))
 	s.run(2 * time.Second)
-	s.do(pods("c", "a", ""))
+	withoutB := pods("c", "a", "")
+	withoutB.Standby = []core.NodeID{"b"} // so that it is not awaited
+	s.do(withoutB)
 	s.run(2 * time.Second)
 	for i, owner := range owners() {
 		if (owner == "a") != (began[i] == "a") {

@@ -214,6 +214,20 @@ func TestEjectionOfAnOwnerGrowsIfAnotherNodeCanTakeOver(t *testing.T) {
 	}
 }
 
+func TestEjectionOfANodeWithSessionsGrowsIfAnotherCanTakeOver(t *testing.T) {
+	for nodes, grows := range map[string]bool{"ab": true, "a": false} {
+		s := standalone(t, cacheConfig(nodes, withDefaultTimes, keepingSessions, func(p *core.Pool) {
+			p.Health.Kind = core.HealthNone
+			p.Health.Eject = 10 * time.Second
+		}))
+		for range 2 {
+			s.node("a").Live.ConnectFail.Add(1)
+			s.run(11 * time.Second)
+		}
+		s.want(nodes+": unhealthy 11 s after the second failure", s.node("a").Health == core.Unhealthy, grows)
+	}
+}
+
 func TestEjectionForFailedConnectionsDoesNotGrow(t *testing.T) {
 	s := standalone(t, cacheConfig("ab", withDefaultTimes, func(p *core.Pool) {
 		p.Health.Kind = core.HealthNone
