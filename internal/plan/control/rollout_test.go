@@ -106,6 +106,32 @@ func TestNewNodeTakesItsKeysOnlyOnceItIsReadyAndThenSlowly(t *testing.T) {
 	s.want("phase of a node without checks", s.node("c").Phase, core.PhaseWarming)
 }
 
+// Node e is owed one slot, but only because the draining node c, which has none, does not count.
+func TestLightNodeThatJoinsBesideADrainingOneGetsItsSlot(t *testing.T) {
+	weighted := func(p *core.Pool) {
+		weights := map[core.NodeID]uint32{"b": 3 * core.WeightOne, "c": 3 * core.WeightOne, "e": 1}
+		for i := range p.Intent.Nodes {
+			n := &p.Intent.Nodes[i]
+			n.Weight = weights[n.ID]
+			if n.ID == "c" {
+				n.Holds = []core.Hold{{Kind: core.Draining}}
+			}
+		}
+	}
+	s := standalone(t, cacheConfig("b", withSlowStart))
+	s.respond("b", core.Succeeded)
+	cfg := cacheConfig("bce", withSlowStart, weighted)
+	s.do(Configured{cfg})
+	s.passChecks()
+	s.want("phase of e after its join", s.node("e").Phase, core.PhaseWaiting)
+	s.run(5 * time.Second)
+	s.want("slots of e after its wait", s.poolStatus().Nodes[2].Slots, 1)
+
+	restarted := newStage(t, s.disk.origin(2))
+	restarted.do(Configured{cfg})
+	s.want("slots that a restart moves", moved(s.pool().Table, restarted.pool().Table), 0)
+}
+
 func TestNodesThatReplaceAllOthersNeedNoSlowStart(t *testing.T) {
 	written := func(p *core.Pool) { p.SlowStartWritten = true }
 	s := standalone(t, cacheConfig("a"))

@@ -64,8 +64,10 @@ func standings(t *core.Table) map[core.NodeID]standing {
 		}
 	}
 	var weights uint64
-	for _, n := range t.Roster {
-		weights += uint64(n.Weight)
+	for ref, n := range t.Roster {
+		if n.IsOpen() || hasSlots[ref] { // package place gives a share to no other node
+			weights += uint64(n.Weight)
+		}
 	}
 	all := make(map[core.NodeID]standing, len(t.Roster))
 	for ref, n := range t.Roster {
