@@ -20,6 +20,7 @@ import (
 	"roost/internal/config"
 	"roost/internal/core"
 	"roost/internal/machine/porttest"
+	"roost/internal/machine/waittest"
 )
 
 // zone is a DNS server that lists nodes as the SRV records of one service.
@@ -175,6 +176,9 @@ type registry struct {
 	pause   time.Duration
 	cut     bool // truncates the next list
 	away    bool
+	// If gate is not nil, a Consul query without an index sets gated, and waits until gate is closed.
+	gate  chan struct{}
+	gated atomic.Bool
 }
 
 func (r *registry) set(f func()) {
@@ -190,12 +194,22 @@ func (r *registry) ServeHTTP(w http.ResponseWriter, q *http.Request) {
 	r.mu.Lock()
 	pause := r.pause
 	away := r.away
+	gate := r.gate
 	r.mu.Unlock()
 	if away {
 		panic(http.ErrAbortHandler)
 	}
 	time.Sleep(pause)
 	after, _ := strconv.Atoi(q.FormValue("index") + q.FormValue("resourceVersion"))
+	isFreshConsulQuery := strings.HasPrefix(q.URL.Path, "/v1/") && after == 0
+	if gate != nil && isFreshConsulQuery {
+		r.gated.Store(true)
+		select {
+		case <-gate:
+		case <-q.Context().Done():
+			return
+		}
+	}
 	streams := q.FormValue("watch") != "" || q.URL.Path == "/events"
 	for streams || after > 0 {
 		r.mu.Lock()
@@ -249,13 +263,11 @@ func (r *registry) ServeHTTP(w http.ResponseWriter, q *http.Request) {
 	fmt.Fprint(w, text)
 }
 
-func TestTrafficSurvivesMisbehavingSource(t *testing.T) {
-	var nodes []string
-	for _, name := range []string{"a", "b", "c", "d"} {
-		address, _ := echo(t, name)
-		nodes = append(nodes, address)
-	}
-	r := &registry{changed: make(chan struct{}), nodes: nodes[:3], version: 1}
+// startWithRegistry runs a balancer with the pools docker, consul and kubernetes, which follow one registry
+// and serve the path of their name. It returns once all pools have the nodes.
+func startWithRegistry(t *testing.T, nodes ...string) (*testBalancer, *registry, *httptest.Server) {
+	t.Helper()
+	r := &registry{changed: make(chan struct{}), nodes: nodes, version: 1}
 	server := httptest.NewServer(r)
 	t.Cleanup(func() { server.CloseClientConnections(); server.Close() })
 	kubeconfig := filepath.Join(t.TempDir(), "config")
@@ -271,23 +283,59 @@ func TestTrafficSurvivesMisbehavingSource(t *testing.T) {
 	conf := "listeners: { web: { address: \"127.0.0.1:0\" } }\nroutes: [ { key: none, match: { path: /docker }, pool: docker }, { key: none, match: { path: /consul }, pool: consul }, { key: none, pool: kubernetes } ]\n" +
 		"pools: { docker: { nodes: \"docker:app=api\" }, consul: { nodes: \"consul:api\" }, kubernetes: { nodes: \"kubernetes:api\" } }\n"
 	lb := start(t, conf, testOptions{})
-	await := func(when string, want ...string) {
-		t.Helper()
-		slices.Sort(want)
-		lb.await(fmt.Sprintf("all pools have the nodes %v %s", want, when), func(s core.Status) bool {
-			for _, p := range s.Pools {
-				var have []string
-				for _, n := range p.Nodes {
-					have = append(have, n.Address)
-				}
-				if slices.Sort(have); !slices.Equal(have, want) {
-					return false
-				}
-			}
-			return true
-		})
+	lb.awaitNodesInAllPools("at startup", nodes...)
+	return lb, r, server
+}
+
+// addressesIn returns the sorted addresses of a pool's nodes.
+func addressesIn(s core.Status, pool core.PoolID) (addresses []string) {
+	i := slices.IndexFunc(s.Pools, func(p core.PoolStatus) bool { return p.ID == pool })
+	for _, n := range s.Pools[i].Nodes {
+		addresses = append(addresses, n.Address)
 	}
-	await("at startup", nodes[0], nodes[1], nodes[2])
+	slices.Sort(addresses)
+	return addresses
+}
+
+func (lb *testBalancer) awaitNodesInAllPools(when string, addresses ...string) {
+	lb.t.Helper()
+	want := slices.Sorted(slices.Values(addresses))
+	lb.await(fmt.Sprintf("all pools have the nodes %v %s", want, when), func(s core.Status) bool {
+		return !slices.ContainsFunc(s.Pools, func(p core.PoolStatus) bool { return !slices.Equal(addressesIn(s, p.ID), want) })
+	})
+}
+
+func TestOnlyConsulMustConfirmAnEmptyList(t *testing.T) {
+	node, _ := echo(t, "a")
+	lb, r, _ := startWithRegistry(t, node)
+	gate := make(chan struct{})
+	r.set(func() {
+		r.nodes = nil
+		r.gate = gate
+	})
+	lb.await("the pools of Docker and Kubernetes are empty", func(s core.Status) bool {
+		return len(addressesIn(s, "docker")) == 0 && len(addressesIn(s, "kubernetes")) == 0
+	})
+
+	waittest.For(t, "Consul gets a second query", r.gated.Load)
+	if got := addressesIn(lb.Status(), "consul"); !slices.Equal(got, []string{node}) {
+		t.Fatalf("before the second response, Consul's pool has the nodes %v, want %s", got, node)
+	}
+	if body, _ := dial(t, lb.addr("web")).get("/consul"); body != "a /consul" {
+		t.Errorf("body before the second response = %q, want \"a /consul\"", body)
+	}
+	close(gate)
+	lb.awaitNodesInAllPools("after Consul has confirmed the empty list")
+}
+
+func TestTrafficSurvivesMisbehavingSource(t *testing.T) {
+	var nodes []string
+	for _, name := range []string{"a", "b", "c", "d"} {
+		address, _ := echo(t, name)
+		nodes = append(nodes, address)
+	}
+	lb, r, server := startWithRegistry(t, nodes[:3]...)
+	await := lb.awaitNodesInAllPools
 	var ends atomic.Bool
 	var clients sync.WaitGroup
 	var requests atomic.Int64
@@ -313,13 +361,8 @@ func TestTrafficSurvivesMisbehavingSource(t *testing.T) {
 	})
 	await("after a slow response", nodes[1:]...)
 	r.set(func() {
-		r.nodes = nil
-		r.pause = 0
-	})
-	lb.log.await(0, "node source lost more than half of its nodes")
-	await("after an empty list", nodes[1:]...)
-	r.set(func() {
 		r.nodes = nodes
+		r.pause = 0
 		r.cut = true
 	})
 	await("after a truncated response", nodes...)
