@@ -126,6 +126,7 @@ func loadLines(file *atomicfile.State) (lines []string) {
 type keyFile struct {
 	dir        string // empty if keys are not saved
 	configured string // keysID of the configured keys; the file is ignored if they change
+	unsaved    *atomicfile.Backlog
 }
 
 // keysID returns a fingerprint of a list of keys.
@@ -157,4 +158,6 @@ func (f keyFile) write(keys [][]byte) error {
 	return f.file().Write(joinLines(lines))
 }
 
-func (f keyFile) file() *atomicfile.State { return &atomicfile.State{Dir: f.dir, Name: keysName} }
+func (f keyFile) file() *atomicfile.State {
+	return &atomicfile.State{Dir: f.dir, Name: keysName, Backlog: f.unsaved}
+}

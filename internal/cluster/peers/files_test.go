@@ -10,7 +10,7 @@ import (
 func TestRotatedKeysPersistUntilConfiguredKeysChange(t *testing.T) {
 	key := func(b byte) []byte { return bytes.Repeat([]byte{b}, 32) }
 	configured := [][]byte{key(1)}
-	f := keyFile{t.TempDir(), keysID(configured)}
+	f := keyFile{dir: t.TempDir(), configured: keysID(configured)}
 	if got := f.read(configured); len(got) != 1 {
 		t.Errorf("read without a file returned %d keys, want the 1 configured key", len(got))
 	}
@@ -24,7 +24,7 @@ func TestRotatedKeysPersistUntilConfiguredKeysChange(t *testing.T) {
 		t.Errorf("Stat of the key file = %v, %v; want mode 0600", info, err)
 	}
 	others := [][]byte{key(3)}
-	if got := (keyFile{f.dir, keysID(others)}).read(others); len(got) != 1 || got[0][0] != 3 {
+	if got := (keyFile{dir: f.dir, configured: keysID(others)}).read(others); len(got) != 1 || got[0][0] != 3 {
 		t.Errorf("read with other configured keys = %x, want %x", got, others)
 	}
 	if err := os.WriteFile(filepath.Join(f.dir, keysName), []byte(f.configured+"\nnonsense\n"), 0o600); err != nil {

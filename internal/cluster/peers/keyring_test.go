@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"context"
 	"encoding/base64"
+	"os"
+	"path/filepath"
 	"reflect"
 	"slices"
 	"strings"
@@ -12,6 +14,7 @@ import (
 	"roost/internal/admin/api"
 	"roost/internal/cluster/gossip"
 	"roost/internal/core"
+	"roost/internal/machine/atomicfile"
 	"roost/internal/machine/waittest"
 	"roost/internal/store"
 )
@@ -76,7 +79,7 @@ func TestRemovedKeyDoesNotReturn(t *testing.T) {
 	rotate(t, newNetwork(t).peer('a', keyedBy(original, rotated)))
 	byEarlierRelease := func(ring store.Keyring) string {
 		dir := t.TempDir()
-		if err := (keyFile{dir, keysID([][]byte{secret[:]})}).write(ring.Keys); err != nil {
+		if err := (keyFile{dir: dir, configured: keysID([][]byte{secret[:]})}).write(ring.Keys); err != nil {
 			t.Fatal(err)
 		}
 		return dir
@@ -100,6 +103,36 @@ func TestRemovedKeyDoesNotReturn(t *testing.T) {
 				stored, _ := s.MergeKeyring(t.Context(), store.Keyring{})
 				return reflect.DeepEqual(stored, done) && reflect.DeepEqual(p.Cluster().Keys(), done.Keys)
 			})
+		})
+	}
+}
+
+func TestRotatedKeysAreSavedOnceTheDiskWorksAgain(t *testing.T) {
+	for name, keySource := range map[string]func(*Options){"configured": func(*Options) {}, "from the store": keyedBy(store.NewMemory(), "")} {
+		t.Run(name, func(t *testing.T) {
+			dir := filepath.Join(t.TempDir(), "state")
+			if err := os.WriteFile(dir, nil, 0o600); err != nil { // blocks the directory, even for root
+				t.Fatal(err)
+			}
+			unsaved := atomicfile.NewBacklog(nil)
+			p := newNetwork(t).peer('a', func(o *Options) {
+				keySource(o)
+				o.Config.State = dir
+				o.Unsaved = unsaved
+			})
+			configured := keysID(p.Cluster().Keys())
+			rotate(t, p)
+			want := [][]byte{rotatedKey()}
+			waittest.For(t, "the rotated key waits to be saved", func() bool {
+				return reflect.DeepEqual(keyFile{dir: dir, configured: configured, unsaved: unsaved}.read(nil), want)
+			})
+			if err := os.Remove(dir); err != nil {
+				t.Fatal(err)
+			}
+			unsaved.Retry()
+			if got := (keyFile{dir: dir, configured: configured}).read(nil); !reflect.DeepEqual(got, want) {
+				t.Errorf("after the repair, the file has the keys %x, want only the rotated key", got)
+			}
 		})
 	}
 }

@@ -118,7 +118,7 @@ func (p *Peers) Open(ctx context.Context, control *control.Loop) error {
 		secret := p.o.Store.Secret()
 		configured = append(configured, secret[:])
 	}
-	file := keyFile{p.o.Config.State, keysID(configured)}
+	file := keyFile{dir: p.o.Config.State, configured: keysID(configured), unsaved: p.o.Unsaved}
 	p.gossip = gossip.Options{Self: p.o.Self, Cluster: p.o.Config.Cluster, Bind: g.Listen, Advertise: g.Advertise, Others: others(p.o.Config),
 		Keys: file.read(configured), Log: p.o.Log, Seeds: p.seeds, Known: p.savedAddresses(), KnownNames: p.savedNames(), AddressDropped: p.saveAddresses,
 		Members:     func(all []core.Member) { p.membersChanged(ctx, all) },

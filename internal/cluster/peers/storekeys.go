@@ -109,7 +109,8 @@ func (k *storeKeys) update(member *gossip.Cluster, stored store.Keyring) store.K
 	return k.ring
 }
 
-// save writes the keys before the count, so that a failure never gives old keys a later count.
+// save writes the keys before the count, so that a failure never gives old keys a later count. Only the
+// keys are retried after a failure, and the next start derives the missing steps from them.
 func (k *storeKeys) save() error {
 	if err := k.keys.write(k.ring.Keys); err != nil {
 		return err
