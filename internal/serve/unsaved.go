@@ -20,10 +20,12 @@ import (
 // State that cannot be stored stays in memory. The status reports it, the write is retried, and an upgrade
 // hands it to the new process.
 
-// The pause between retries doubles, because each may fill a nearly full disk for a moment.
 const (
-	firstFileRetry = 5 * time.Second
-	lastFileRetry  = time.Minute
+	// fileRetry is the interval at which failed writes are repeated, if the disk has room for them.
+	fileRetry = 5 * time.Second
+	// forcedFileRetry is the interval at which they are repeated in any case, because a file system that
+	// compresses or frees blocks lazily may have more room than it reports.
+	forcedFileRetry = time.Minute
 )
 
 // These are the names of the parts of an upgrade.State. Other releases read them.
@@ -42,7 +44,7 @@ func (b *Balancer) unsavedFilesFeature() feature {
 // retryFiles repeats failed writes until ctx is done or another process replaces this one.
 func (b *Balancer) retryFiles(ctx context.Context) error {
 	var due <-chan time.Time
-	pause := firstFileRetry
+	lastForced := time.Now()
 	for {
 		select {
 		case <-ctx.Done():
@@ -51,18 +53,20 @@ func (b *Balancer) retryFiles(ctx context.Context) error {
 			return nil
 		case <-b.unsaved.Failed():
 			if due == nil {
-				due = time.After(pause)
+				due = time.After(fileRetry)
 			}
 		case <-due:
-			if b.upgrading.Load() { // the new process may own the files
-				due = time.After(pause)
-				continue
+			switch {
+			case b.upgrading.Load(): // the new process may own the files
+			case time.Since(lastForced) >= forcedFileRetry:
+				lastForced = time.Now()
+				b.unsaved.Retry()
+			default:
+				b.unsaved.RetryIfRoom()
 			}
 			due = nil
-			b.unsaved.Retry()
-			pause = min(2*pause, lastFileRetry)
-			if len(b.unsaved.Files()) == 0 {
-				pause = firstFileRetry
+			if len(b.unsaved.Files()) > 0 {
+				due = time.After(fileRetry)
 			}
 		}
 	}

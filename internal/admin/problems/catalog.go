@@ -122,7 +122,7 @@ func Catalog() []Description {
 			"The store accepts no changes. A running balancer keeps serving.",
 			"Restore the database or its disk. If it came back empty, see `roost store --help`."},
 		{"state_unsaved", "warn",
-			"A file in the state directory cannot be written. Roost retries.",
+			"A file in the state directory cannot be written. Roost retries every 5 s.",
 			"Free space on that disk, or make it writable. Until then, a restart may move sessions and rooms."},
 		{"no_leader", "warn",
 			"The cluster has no leader, so tables cannot change.",

@@ -29,7 +29,8 @@ func Text(text []byte) Contents {
 // Backlog holds the files whose last write has failed, as on a full disk. They are written again later, or
 // handed to the next process. A nil *Backlog holds nothing. Its methods may be called concurrently.
 type Backlog struct {
-	failed chan struct{}
+	failed    chan struct{}
+	freeSpace func(dir string) (bytes uint64, known bool)
 
 	mu      sync.Mutex // guards the maps, whose keys are paths
 	unsaved map[string]Unsaved
@@ -46,7 +47,7 @@ type Unsaved struct {
 
 // NewBacklog returns a Backlog with the files that the previous process could not write.
 func NewBacklog(inherited map[string][]byte) *Backlog {
-	b := &Backlog{failed: make(chan struct{}, 1), unsaved: map[string]Unsaved{}, writing: map[string]*sync.Mutex{}}
+	b := &Backlog{failed: make(chan struct{}, 1), freeSpace: freeSpace, unsaved: map[string]Unsaved{}, writing: map[string]*sync.Mutex{}}
 	for path, text := range inherited {
 		b.note(path, Text(text), errors.New("the previous process could not write it"))
 	}
@@ -67,18 +68,35 @@ func (b *Backlog) Files() []Unsaved {
 }
 
 // Retry writes the unsaved files again.
-func (b *Backlog) Retry() {
+func (b *Backlog) Retry() { b.retry(replaceInDir) }
+
+// RetryIfRoom is like Retry, but begins no file that exceeds the free space of its disk. It can be called
+// often, whereas each failure in Retry takes a disk's remaining space from other programs for a moment.
+func (b *Backlog) RetryIfRoom() {
+	b.retry(func(path string, contents Contents) error {
+		if free, known := b.freeSpace(filepath.Dir(path)); known && !fits(contents, free) {
+			return syscall.ENOSPC
+		}
+		return replaceInDir(path, contents)
+	})
+}
+
+func (b *Backlog) retry(write func(path string, contents Contents) error) {
 	for _, f := range b.Files() {
 		unlock := b.lock(f.Path)
 		if contents := b.contents(f.Path); contents != nil {
-			err := os.MkdirAll(filepath.Dir(f.Path), dirMode)
-			if err == nil {
-				err = ReplaceWith(f.Path, contents)
-			}
-			b.note(f.Path, contents, err)
+			b.note(f.Path, contents, write(f.Path, contents))
 		}
 		unlock()
 	}
+}
+
+// replaceInDir is like ReplaceWith, and creates the directory if it is missing.
+func replaceInDir(path string, contents Contents) error {
+	if err := os.MkdirAll(filepath.Dir(path), dirMode); err != nil {
+		return err
+	}
+	return ReplaceWith(path, contents)
 }
 
 // attempt calls write, which stores contents at path, and records the result.

@@ -35,6 +35,39 @@ func TestFailedWriteStaysInTheBacklogUntilOneSucceeds(t *testing.T) {
 	}
 }
 
+func TestRetryIfRoomWritesOnlyFilesThatFit(t *testing.T) {
+	const text = "ten bytes."
+	for name, c := range map[string]struct {
+		free    uint64
+		known   bool
+		written bool
+	}{
+		"a full disk":            {0, true, false},
+		"one byte too few":       {9, true, false},
+		"just enough room":       {10, true, true},
+		"a disk of unknown size": {0, false, true},
+	} {
+		path := filepath.Join(t.TempDir(), "file")
+		b := NewBacklog(map[string][]byte{path: []byte(text)})
+		b.freeSpace = func(string) (uint64, bool) { return c.free, c.known }
+		b.RetryIfRoom()
+		got, _ := os.ReadFile(path)
+		if (string(got) == text) != c.written || (len(b.Files()) == 0) != c.written {
+			t.Errorf("%s: the file has %q and the backlog %v; want it written: %v", name, got, b.Files(), c.written)
+		}
+	}
+}
+
+func TestFreeSpaceIsKnownOnlyForADirectoryThatExists(t *testing.T) {
+	dir := t.TempDir()
+	if free, known := freeSpace(dir); free == 0 || !known {
+		t.Errorf("freeSpace of a writable directory = %d, %v; want some bytes, true", free, known)
+	}
+	if free, known := freeSpace(filepath.Join(dir, "missing")); known {
+		t.Errorf("freeSpace of a missing directory = %d, true; want false", free)
+	}
+}
+
 func TestInheritedFileDoesNotOverwriteANewerOne(t *testing.T) {
 	s := &State{Dir: t.TempDir(), Name: "file"}
 	s.Backlog = NewBacklog(map[string][]byte{s.Path(): []byte("inherited")})
