@@ -109,8 +109,13 @@ qualify: ## trial releases for all platforms, the renamed module, all earlier re
 	$(GO) run ./testrun $(ARGS) qualify
 	$(MAKE) scenes BASE=release SCENES=0:2000 ARGS='-most 40'
 
+.PHONY: properties
+properties: SEED = $$((RANDOM * 32768 + RANDOM + 1))
+properties: ## the property tests with a fresh seed, which the other suites keep fixed; SEED=n repeats a run
+	$(GO) run ./testrun -seed $(SEED) $(ARGS) properties
+
 .PHONY: sim
-sim: ## 10,000 simulated histories each of clusters, pairs, replacements, short lives, outages of nodes and stores, and devices: over 30 minutes on two cores; SEEDS=n sets the number
+sim: properties ## make properties, and 10,000 simulated histories each of clusters, pairs, replacements, short lives, outages of nodes and stores, and devices: over 30 minutes on two cores; SEEDS=n sets the number
 	$(GO) test -count=1 -timeout 0 -run '^Test(Seeds|Groups|Replacements|ShortLives|Outages|StoreOutages|Pairs)$$' ./sim -args -seeds $(SEEDS)
 	$(GO) test -count=1 -v -run '^TestDevices$$' ./sim/rollouts -args -groups 500000
 

@@ -9,7 +9,7 @@
 // lanes.go lists the smoke tests, the tests of make qualify, and those that need both cores and so
 // run alone. Without the right to create namespaces, all end-to-end tests run in one process, and
 // only those that call t.Parallel overlap. Unit tests run with GOGC=300 unless it is set; Roost keeps
-// its default in end-to-end tests.
+// its default in end-to-end tests. Property tests get the same seed in every run, unless -seed changes it.
 package main
 
 import (
@@ -25,12 +25,13 @@ import (
 )
 
 const suites = `
-  unit    unit and contract tests, with -short
-  smoke   one end-to-end test of each feature
-  long    the tests that -short skips or shortens
-  race    unit and contract tests under the race detector
-  e2e     the other end-to-end tests, with the first and the latest release
-  qualify trial releases, the renamed module, and all earlier releases
+  unit       unit and contract tests, with -short
+  smoke      one end-to-end test of each feature
+  long       the tests that -short skips or shortens
+  race       unit and contract tests under the race detector
+  e2e        the other end-to-end tests, with the first and the latest release
+  qualify    trial releases, the renamed module, and all earlier releases
+  properties only the property tests, to try another -seed
 `
 
 func main() {
@@ -40,12 +41,13 @@ func main() {
 	r := &runner{only: new(regexp.Regexp), report: newReport(os.Stdout)}
 	flag.IntVar(&r.jobs, "j", 2*runtime.GOMAXPROCS(0), "the number of packages or end-to-end tests that run at once")
 	flag.TextVar(r.only, "run", regexp.MustCompile(""), "run only the top-level tests that match this `regexp`")
+	flag.Uint64Var(&r.seed, "seed", 1, "the seed of the property tests; not 0")
 	flag.Usage = func() {
 		fmt.Fprintf(os.Stderr, "usage: go run ./testrun [flags] SUITE...\n%s\n", suites)
 		flag.PrintDefaults()
 	}
 	flag.Parse()
-	if flag.NArg() == 0 || r.jobs < 1 {
+	if flag.NArg() == 0 || r.jobs < 1 || r.seed == 0 {
 		flag.Usage()
 		os.Exit(2)
 	}
@@ -63,6 +65,7 @@ func (r *runner) run(names []string) (err error) {
 	defer stop()
 	suite := map[string]func(context.Context) error{
 		"unit": r.unit, "smoke": r.smoke, "long": r.long, "race": r.race, "e2e": r.endToEnd, "qualify": r.qualify,
+		"properties": r.properties,
 	}
 	for _, name := range names {
 		if suite[name] == nil {

@@ -34,9 +34,14 @@ func packages() (dirs []string, err error) {
 // longTests returns the tests in dir that -short may change.
 func longTests(dir string) ([]string, error) { return testsUsing(dir, "Short") }
 
-// testsUsing returns the tests in dir that mention an identifier, directly or through other
-// declarations of the test files. It compares only names, so it may return too many.
-func testsUsing(dir, identifier string) (tests []string, err error) {
+// propertyTests returns the tests in dir that the seed may change. Package storetest uses it too.
+func propertyTests(dir string) ([]string, error) {
+	return testsUsing(dir, "rapid", "seedtest", "storetest")
+}
+
+// testsUsing returns the tests in dir that mention one of the identifiers, directly or through
+// other declarations of the test files. It compares only names, so it may return too many.
+func testsUsing(dir string, identifiers ...string) (tests []string, err error) {
 	files, _ := filepath.Glob(filepath.Join(dir, "*_test.go"))
 	users := map[string][]string{} // by identifier, the declarations that mention it
 	var all []string
@@ -70,7 +75,7 @@ func testsUsing(dir, identifier string) (tests []string, err error) {
 			return true
 		})
 	}
-	reached := []string{identifier}
+	reached := slices.Clone(identifiers)
 	for i := 0; i < len(reached); i++ {
 		for _, user := range users[reached[i]] {
 			if !slices.Contains(reached, user) {

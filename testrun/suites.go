@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync"
 	"syscall"
+
+	"roost/internal/machine/seedtest"
 )
 
 // Timeouts for a test binary. With an empty build cache, the end-to-end test of a release compiles
@@ -34,6 +36,7 @@ const raceExclusion = "-gcflags=modernc.org/...lib...=-race=false -dwarf=false"
 type runner struct {
 	jobs   int
 	only   *regexp.Regexp // selects the tests to run
+	seed   uint64         // of the property tests
 	self   string         // path of this program, which guards each test binary
 	dir    string         // directory for programs shared by end-to-end tests
 	report *report
@@ -68,8 +71,12 @@ func (r *runner) goTest(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := command(ctx, "go", append([]string{"test", "-json", "-vet=off", "-timeout", hangLimit, "-run", r.only.String(),
 		"-p", strconv.Itoa(r.jobs), "-parallel", strconv.Itoa(r.jobs), "-exec", "'" + r.self + "' " + guardFlag}, args...)...)
 	cmd.Env = append([]string{"GOGC=300"}, os.Environ()...) // a later value wins
+	cmd.Env = append(cmd.Env, r.seedSetting())
 	return cmd
 }
+
+// seedSetting returns the environment entry that passes the seed to a test.
+func (r *runner) seedSetting() string { return fmt.Sprintf("%s=%d", seedtest.Variable, r.seed) }
 
 func (r *runner) unit(ctx context.Context) error {
 	dirs, err := packages()
@@ -91,29 +98,41 @@ func (r *runner) race(ctx context.Context) error {
 }
 
 func (r *runner) long(ctx context.Context) error {
+	if err := r.selected(ctx, longTests); err != nil {
+		return err
+	}
+	release := r.goTest(ctx, ".") // a separate module
+	release.Dir = "packaging/release"
+	return r.report.follow(release)
+}
+
+// properties bypasses the test cache, which does not notice the seed that rapid reads.
+func (r *runner) properties(ctx context.Context) error {
+	fmt.Println("seed", r.seed)
+	return r.selected(ctx, propertyTests, "-count=1")
+}
+
+// selected runs the tests that testsIn returns for each package, with more flags for go test.
+func (r *runner) selected(ctx context.Context, testsIn func(dir string) ([]string, error), flags ...string) error {
 	all, err := packages()
 	if err != nil {
 		return err
 	}
 	var dirs, tests []string
 	for _, dir := range all {
-		long, err := longTests(dir)
+		found, err := testsIn(dir)
 		if err != nil {
 			return err
 		}
-		if long = r.chosen(long); len(long) > 0 {
+		if found = r.chosen(found); len(found) > 0 {
 			dirs = append(dirs, dir)
-			tests = append(tests, long...)
+			tests = append(tests, found...)
 		}
 	}
-	if len(dirs) > 0 {
-		if err := r.report.follow(r.goTest(ctx, append([]string{"-run", matching(tests)}, dirs...)...)); err != nil {
-			return err
-		}
+	if len(dirs) == 0 {
+		return nil
 	}
-	release := r.goTest(ctx, ".") // a separate module
-	release.Dir = "packaging/release"
-	return r.report.follow(release)
+	return r.report.follow(r.goTest(ctx, slices.Concat(flags, []string{"-run", matching(tests)}, dirs)...))
 }
 
 func (r *runner) smoke(ctx context.Context) error { return r.shards(ctx, smokeLane()) }
@@ -154,6 +173,7 @@ func (r *runner) shards(ctx context.Context, l lane) error {
 		cmd := command(ctx, test2json, "-t", "-p", label, r.self, mode, binary, "-test.v=test2json", "-test.paniconexit0",
 			"-test.timeout", endToEndHangLimit, "-test.run", matching(tests), "-programs", r.dir, "-releases", l.releases.String())
 		cmd.Dir = "e2e"
+		cmd.Env = append(cmd.Environ(), r.seedSetting())
 		return r.report.follow(cmd)
 	}
 	if command(ctx, r.self, isolateFlag, "true").Run() != nil {

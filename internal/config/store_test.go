@@ -3,9 +3,10 @@ package config
 import (
 	"bytes"
 	"fmt"
-	"math/rand/v2"
 	"strings"
 	"testing"
+
+	"roost/internal/machine/seedtest"
 )
 
 func TestADatabaseCanBeSharedAndItsPasswordIsNeverShown(t *testing.T) {
@@ -72,9 +73,7 @@ func TestNoErrorShowsAPassword(t *testing.T) {
 func TestStoreErrorsDoNotEchoInput(t *testing.T) {
 	w := testSystem(t)
 	signs := []rune("aZ09@@::///??##%%&=+ .,-_()[]'\"\\é$!")
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rnd := rand.New(rand.NewPCG(seed, 0))
+	rnd := seedtest.Rand(t)
 	some := func() (text string) {
 		for range rnd.IntN(6) {
 			text += string(signs[rnd.IntN(len(signs))])

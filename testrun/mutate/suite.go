@@ -11,6 +11,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"roost/internal/machine/seedtest"
 )
 
 // verdict is the result for one mutant. Among several suites, the highest counts.
@@ -74,7 +76,7 @@ func (s *suite) command(ctx context.Context, names []string, cpu time.Duration, 
 	cmd := exec.CommandContext(ctx, "sh", "-c", `ulimit -t "$0" && exec "$@"`, fmt.Sprint(int(cpu.Seconds())),
 		s.binary, "-test.short", "-test.failfast", "-test.run", "^("+strings.Join(names, "|")+")$")
 	cmd.Dir = s.dir
-	cmd.Env = append(os.Environ(), variable)
+	cmd.Env = append(os.Environ(), variable, seedtest.Variable+"=1") // a catch must not depend on luck
 	return cmd
 }
 

@@ -2,11 +2,12 @@ package dburl
 
 import (
 	"errors"
-	"math/rand/v2"
 	"net/url"
 	"regexp"
 	"strings"
 	"testing"
+
+	"roost/internal/machine/seedtest"
 )
 
 func TestPasswordIsParsedAsTyped(t *testing.T) {
@@ -110,9 +111,7 @@ func FuzzStringRoundTrips(f *testing.F) {
 func TestNoPasswordIsMisread(t *testing.T) {
 	signs := []rune("aZ09@@::///??##%%&=+ .,-_()[]'\"\\é$!")
 	encoded := regexp.MustCompile(`%[0-9a-fA-F]{2}`)
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rnd := rand.New(rand.NewPCG(seed, 0))
+	rnd := seedtest.Rand(t)
 	refused := 0
 	for range 30_000 {
 		password := ""

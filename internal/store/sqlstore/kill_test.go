@@ -5,13 +5,14 @@ import (
 	"bytes"
 	"context"
 	"fmt"
-	"math/rand/v2"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
 	"testing"
 	"time"
+
+	"roost/internal/machine/seedtest"
 )
 
 const (
@@ -56,9 +57,7 @@ func TestKillInTheMiddleOfSavesLosesNothing(t *testing.T) {
 		rounds = 8
 	}
 	path := filepath.Join(t.TempDir(), "roost.db")
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rnd := rand.New(rand.NewPCG(seed, 0))
+	rnd := seedtest.Rand(t)
 	interrupted := 0
 	for range rounds {
 		child := exec.Command(os.Args[0])

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/machine/seedtest"
 	"roost/internal/store"
 )
 
@@ -252,9 +253,7 @@ func closes(t *testing.T, s store.Store) {
 // behavesLikeTheModel applies random valid and invalid changes to the store and to a simple model,
 // and compares the two.
 func behavesLikeTheModel(t *testing.T, s store.Store) {
-	seed := rand.Uint64()
-	t.Logf("seed %d", seed)
-	rnd := rand.New(rand.NewPCG(seed, 1))
+	rnd := seedtest.Rand(t)
 	now := &core.Edits{}
 	var model model
 	for step := range 150 {

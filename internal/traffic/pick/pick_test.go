@@ -390,8 +390,9 @@ func TestHardLimitHoldsAndIsScaledByWeight(t *testing.T) {
 		p.Settings.MaxInFlight = 2
 		p.Nodes[1].EffectiveWeight = 1500 // a share selects keys, and leaves the limit
 		var attempts []core.Attempt
+		rnd := rand.New(rand.NewPCG(1, 2))
 		for range 2 + 4 + 6 {
-			a, refusal := pick.Begin(p, k, &pick.Request{}, rand.Uint64(), now)
+			a, refusal := pick.Begin(p, k, &pick.Request{}, rnd.Uint64(), now)
 			if refusal != core.NotRefused {
 				t.Fatalf("%s: Begin refused with %v after %d attempts, want room for 12", name, refusal, len(attempts))
 			}

@@ -61,7 +61,8 @@ func (s *site) parse(kind h1.Kind, text string) *h1.Head {
 
 func (s *site) get(listener core.ListenerID, target string, fields ...string) (v visit) {
 	const now = 1e18
-	x := proxy.Exchange{Env: &proxy.Env{Random: rand.Uint64, Scratch: core.Scratch{Text: func(b []byte) string { return string(b) }}}}
+	rnd := rand.New(rand.NewPCG(1, 2))
+	x := proxy.Exchange{Env: &proxy.Env{Random: rnd.Uint64, Scratch: core.Scratch{Text: func(b []byte) string { return string(b) }}}}
 	defer x.Abandon()
 	text := "GET " + target + " HTTP/1.1\r\n" + strings.Join(fields, "\r\n") + "\r\n\r\n"
 	peer := &proxy.Peer{Listener: listener, Addr: netip.MustParseAddr("10.9.9.9")}

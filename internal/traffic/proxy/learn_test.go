@@ -251,8 +251,9 @@ func TestUnreturnedCookiesDoNotGrowTheMemoryOrLoseADrainingNode(t *testing.T) {
 	node, _ := s.finish()
 	first := string(s.x.Record.Key)
 	s.now = s.now.Add(time.Second)
+	rnd := rand.New(rand.NewPCG(3, 4))
 	for range 400_000 {
-		pick.Offer(s.pool, core.KeyHash(rand.Uint64()), node, s.now)
+		pick.Offer(s.pool, core.KeyHash(rnd.Uint64()), node, s.now)
 	}
 	s.now = s.now.Add(time.Second)
 	for n := range core.KeyHash(50) {

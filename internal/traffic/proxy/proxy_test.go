@@ -41,7 +41,8 @@ func newWorld(t testing.TB) *world {
 		Nodes:    []core.NodeView{{ID: "n1", Addr: "10.0.0.1:80", EffectiveWeight: core.WeightOne, Health: core.Healthy, Live: &core.Live{}}}}
 	pool.Seal()
 	rt := &core.Route{Name: "r", PoolID: "p", Keys: []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromPath}}}}}
-	return &world{t: t, x: Exchange{Env: &Env{Random: rand.Uint64}}, peer: Peer{Addr: netip.MustParseAddr("192.0.2.7")}, snap: &core.Snapshot{
+	rnd := rand.New(rand.NewPCG(1, 2))
+	return &world{t: t, x: Exchange{Env: &Env{Random: rnd.Uint64}}, peer: Peer{Addr: netip.MustParseAddr("192.0.2.7")}, snap: &core.Snapshot{
 		Listeners: []core.ListenerView{{Name: "main", Routes: []*core.Route{rt}, FieldNames: []string{"x-tenant"},
 			Settings: core.ListenerSettings{Via: "roost", Upgrades: []string{"websocket"}}}},
 		Pools: []core.PoolView{pool}}}
