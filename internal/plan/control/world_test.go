@@ -3,6 +3,7 @@ package control
 import (
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"testing"
 	"time"
@@ -314,9 +315,15 @@ func (l *history) drawChange(t *rapid.T) core.Change {
 // restart starts a new process with the stored edits and tables.
 func (l *history) restart(t *rapid.T) {
 	for _, p := range l.w.pools {
-		// Waiting nodes are an input too, and are not stored: they get their shares after a restart.
-		if h, _ := l.w.handover(l.now, p, p.table); h != nil && len(h.Reserved) > 0 {
-			l.inputs[p.conf.ID] += fmt.Sprint(h.Reserved)
+		// A rollout is an input too, and is not stored. After a restart, waiting nodes get their shares,
+		// and a node loses the excess that only a vacancy allowed.
+		h, _ := l.w.handover(l.now, p, p.table)
+		if h == nil {
+			continue
+		}
+		keepsExcess := len(h.Vacancies) > 0 && hasOverfullNode(p.table)
+		if len(h.Reserved) > 0 || keepsExcess {
+			l.inputs[p.conf.ID] += " in a rollout"
 		}
 	}
 	l.w = NewWorld(l.disk.origin(1))
@@ -337,9 +344,46 @@ func (l *history) restart(t *rapid.T) {
 	for i := range l.snap.Pools {
 		p := &l.snap.Pools[i]
 		if was := kept.table(p.ID); was != nil && inputs[p.ID] == l.inputs[p.ID] && was.Digest != p.Table.Digest {
-			t.Fatalf("pool %s: a restart with the same inputs changed the table", p.ID)
+			t.Fatalf("pool %s: a restart with the same inputs changed the table from %s to %s", p.ID, describeShares(was), describeShares(p.Table))
 		}
 	}
+}
+
+// slotsByNode returns the number of slots that have each node as their first home.
+func slotsByNode(table *core.Table) map[core.NodeRef]int {
+	slots := map[core.NodeRef]int{}
+	for slot := range uint32(table.Slots()) {
+		slots[table.Row(slot)[0]]++
+	}
+	return slots
+}
+
+// hasOverfullNode reports whether a node has more slots than place.Build allows outside a handover.
+func hasOverfullNode(table *core.Table) bool {
+	slots := slotsByNode(table)
+	var weights float64
+	for ref, n := range table.Roster {
+		if n.IsOpen() || slots[core.NodeRef(ref)] > 0 {
+			weights += float64(n.Weight)
+		}
+	}
+	for ref, n := range table.Roster {
+		share := float64(table.Slots()) * float64(n.Weight) / weights
+		if float64(slots[core.NodeRef(ref)]) > math.Ceil(1.05*share)+1 {
+			return true
+		}
+	}
+	return false
+}
+
+// describeShares formats the roster of a table, and the number of slots of each node.
+func describeShares(table *core.Table) string {
+	slots := slotsByNode(table)
+	var nodes []string
+	for ref, n := range table.Roster {
+		nodes = append(nodes, fmt.Sprintf("{%s: weight %d, closed %v, %d slots}", n.ID, n.Weight, n.Closed, slots[core.NodeRef(ref)]))
+	}
+	return fmt.Sprint(nodes)
 }
 
 // describeInputs formats the inputs of a pool's table.
