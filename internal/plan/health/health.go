@@ -63,7 +63,7 @@ type Probe struct {
 // Passive holds the outcomes of a node's requests since the last call of RequestsEnded.
 type Passive struct {
 	ConnectFail, Broken, Errors, Good uint64
-	Aborted                           uint64 // the part of Good that was cut off; see core.Live
+	Aborted                           uint64 // the part of Good that proves nothing; see core.Live
 	AtFault                           bool   // the errors are not those of a key or client; package outlier decides
 	NoBackoff                         bool   // an ejection lasts at most cfg.Eject, and its repetitions do not prolong later ones
 	NotListening                      bool   // the last connection has failed because nothing listens

@@ -52,10 +52,11 @@ func countResponse(a *core.Attempt, o *core.Outcome, late bool, now mono.Time) {
 		a.Live.NoteData(now)
 	}
 	noteResponse(a, o, now)
-	if isServerError(o) && !late {
+	switch failed := isServerError(o); {
+	case failed && !late:
 		noteBad(a, o, core.Failed)
 		a.Live.Errors.Add(1)
-	} else if o.Fault != core.NoFault {
+	case failed || o.Fault != core.NoFault: // a late error is excused, but must not pass for a good response
 		a.Live.Aborted.Add(1)
 	}
 	countAnswer(a.Live, o.Nanos)

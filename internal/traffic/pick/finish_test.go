@@ -608,6 +608,9 @@ func TestAttemptStartedBeforeRecoveryDoesNotCountAgainstNode(t *testing.T) {
 			if got := a.Live.ConnectFail.Load() + a.Live.Broken.Load() + a.Live.Errors.Load(); (got == 1) != counts {
 				t.Errorf("%s, begun %d ns after the node recovered: %d failures counted, want counted = %t", name, began-now+1, got, counts)
 			}
+			if good := a.Live.Requests.Load() - a.Live.Aborted.Load(); !counts && good != 0 {
+				t.Errorf("%s, begun before the node recovered: %d good responses counted, want 0", name, good)
+			}
 			if a.Live.InFlight.Load() != 0 {
 				t.Errorf("%s: InFlight = %d after Finish, want 0", name, a.Live.InFlight.Load())
 			}
