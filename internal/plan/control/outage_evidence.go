@@ -1,6 +1,7 @@
 package control
 
 import (
+	"slices"
 	"time"
 
 	"roost/internal/core"
@@ -117,6 +118,13 @@ func (p *pool) othersOf(n *node) outage.Others {
 		fitness = outage.Responds // a failed database makes some checks time out, and others return an error
 	}
 	return p.fitter[fitness]
+}
+
+// hasSubstitute reports whether another node could take over from n, which has just failed. othersOf alone cannot
+// show that, because the last survey still counts n itself as fit.
+func (p *pool) hasSubstitute(now mono.Time, n *node) bool {
+	isFitter := func(o *node) bool { return o != n && p.fitness(now, o) > p.failingFitness(n) }
+	return !p.othersOf(n).Absent && slices.ContainsFunc(p.nodes, isFitter)
 }
 
 // hasFailedForGood reports whether n has lost its keys, or would have if another node could take them.

@@ -228,6 +228,26 @@ func TestEjectionOfANodeWithSessionsGrowsIfAnotherCanTakeOver(t *testing.T) {
 	}
 }
 
+func TestOnlyNodeOfAPoolReturnsQuicklyFromEachCrash(t *testing.T) {
+	ejectFor10s := func(p *core.Pool) { p.Health.Eject = 10 * time.Second }
+	for kind, cfg := range map[string]*core.Config{
+		"sessions": cacheConfig("a", withDefaultTimes, keepingSessions, ejectFor10s),
+		"rooms":    roomsConfig("a", withDefaultTimes, ejectFor10s),
+	} {
+		s := standalone(t, cfg)
+		s.passChecks()
+		for crash := range 5 {
+			s.refuseRequest("a")
+			s.run(10 * time.Second)
+			for range 2 {
+				s.passChecks()
+				s.run(time.Second)
+			}
+			s.want(fmt.Sprint(kind, ": health 12 s after crash ", crash), s.node("a").Health, core.Healthy)
+		}
+	}
+}
+
 func TestEjectionForFailedConnectionsDoesNotGrow(t *testing.T) {
 	s := standalone(t, cacheConfig("ab", withDefaultTimes, func(p *core.Pool) {
 		p.Health.Kind = core.HealthNone
