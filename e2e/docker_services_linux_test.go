@@ -55,6 +55,18 @@ func TestDockerContainersRunAsServices(t *testing.T) {
 		})
 	}
 
+	test("published container reports its single instance", func(t *testing.T, port int) {
+		const limit = `app: can run only one instance although "instances" allows more`
+		s := serveContainer(t, e, bin, nobody, port, run+" app", map[string]any{"instances": "0-4"})
+		s.get(t, nil, 200)
+		s.logged(t, "to run more, put the service behind a pool")
+		s.awaitStatus(t, limit)
+		if out, errs, _ := s.roost(t, "status"); !strings.Contains(out, limit) {
+			t.Errorf("roost status does not print %q:\n%s%s", limit, out, errs)
+		}
+		s.end(t)
+	})
+
 	test("published container stops only when idle", func(t *testing.T, port int) {
 		s := serveContainer(t, e, bin, nobody, port, run+" app", map[string]any{"idle": map[string]any{"stop": "1s"}})
 		c := s.connect(t)

@@ -100,11 +100,16 @@ func serviceProblems(all []core.ServiceStatus, begin string) (lines []string) {
 	return lines
 }
 
-// relayedServices lists the local services whose connections are relayed through the balancer.
+// relayedServices lists the local services whose connections are relayed through the balancer, and
+// those that this limits to one instance.
 func relayedServices(all []core.ServiceStatus, begin string) (lines []string) {
 	for i := range all {
-		if s := &all[i]; s.Relayed != "" {
+		s := &all[i]
+		if s.Relayed != "" {
 			lines = append(lines, line("%s%s: %s; its connections go through the balancer, so it does not see the clients' addresses", begin, s.ID, s.Relayed))
+		}
+		if s.InstanceLimit != "" {
+			lines = append(lines, line("%s%s: %s", begin, s.ID, s.InstanceLimit))
 		}
 	}
 	return lines

@@ -41,6 +41,8 @@ func TestServicesAreShownWorstFirst(t *testing.T) {
 		shop(func(s *core.ServiceStatus) {
 			s.ID = "old"
 			s.Relayed = "cannot hand over a listener: this kernel cannot intercept bind calls; Linux 5.9 or later is required"
+			s.InstanceLimit = `can run only one instance although "instances" allows more, because each would bind port 3000 of this host; ` +
+				"to run more, fix the cause of the failed handover, or define several services with different ports"
 		}),
 		shop(in("paused", 4, "exited with status 1 after 0.3 s; last output: Cannot find module 'express'"), func(s *core.ServiceStatus) {
 			s.ID = "blog"

@@ -90,6 +90,8 @@ type ServiceStatus struct {
 
 	Deploying   string `json:"deploying,omitempty"`    // what the replacement of its running instances is waiting for
 	DeployError string `json:"deploy_error,omitempty"` // why the new version failed; the previous one is still in use, unless Refusing is set
+
+	InstanceLimit string `json:"instance_limit,omitempty"` // why it can run only one of the configured instances, and how to run more
 }
 
 // StoreStatus is the status of a balancer's store.

@@ -106,6 +106,7 @@ func sum(list []core.ServiceStatus) core.ServiceStatus {
 		}
 		all.Problem = cmp.Or(all.Problem, s.Problem)
 		all.Relayed = cmp.Or(all.Relayed, s.Relayed)
+		all.InstanceLimit = cmp.Or(all.InstanceLimit, s.InstanceLimit)
 		all.Refusing = all.Refusing || s.Refusing
 		all.KeptUpBy = cmp.Or(all.KeptUpBy, s.KeptUpBy)
 		if s.Crashed != nil && (all.Crashed == nil || s.Crashed.After(*all.Crashed)) {

@@ -101,10 +101,11 @@ func (d *Deployment) overlaps(first *Machine) bool {
 		return s.Deploy == core.Overlap
 	}
 	// A single instance may hold a lock.
-	return d.allowsSeveral() && !s.OwnsKeys && !sameContainerName(s.Command, first.Service.Command)
+	return allowsSeveral(&d.Service) && !s.OwnsKeys && !sameContainerName(s.Command, first.Service.Command)
 }
 
-func (d *Deployment) allowsSeveral() bool { return d.Service.Max > 1 || d.Service.Group != "" }
+// allowsSeveral reports whether a service is configured with more than one instance.
+func allowsSeveral(s *core.Service) bool { return s.Max > 1 || s.Group != "" }
 
 // sameContainerName reports whether two commands give their containers the same name.
 func sameContainerName(a, b []string) bool {
@@ -246,7 +247,7 @@ func (d *Deployment) stopFirst(all Instances) {
 	current, _ := all.Machines()
 	first := current[0]
 	if first.State != Stopped && d.outdated(first) {
-		d.InPlace = d.allowsSeveral() && !d.overlaps(first)
+		d.InPlace = allowsSeveral(&d.Service) && !d.overlaps(first)
 	}
 	all.Broadcast(Wanted{Service: d.Service})
 	if first.Stale {

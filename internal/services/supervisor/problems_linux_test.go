@@ -122,6 +122,26 @@ func TestServiceIsRelayedWithoutSeccompNotifications(t *testing.T) {
 	h.untilState("stopped")
 }
 
+func TestInstanceLimitOfRelayedServiceFollowsTheConfiguration(t *testing.T) {
+	t.Setenv(oldKernel, "yes")
+	h := newHost(t)
+	port := porttest.FreePort(t)
+	service := core.Service{Command: []string{"/proc/self/exe", "serve", fmt.Sprint(port)}, Port: uint16(port), Min: 1, Max: 1}
+	h.apply(service)
+	if s := h.untilState("running"); s.InstanceLimit != "" {
+		t.Errorf("with one instance, InstanceLimit = %q, want none", s.InstanceLimit)
+	}
+
+	service.Max = 4
+	h.apply(service)
+	s := h.until("limited to one instance", func(s protocol.Status) bool { return s.InstanceLimit != "" })
+	h.untilLogged("shop: " + s.InstanceLimit)
+
+	service.Max = 1
+	h.apply(service)
+	h.until("free of the limit", func(s protocol.Status) bool { return s.InstanceLimit == "" })
+}
+
 func TestApplyRejectsInvalidServices(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)

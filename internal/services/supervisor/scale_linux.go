@@ -29,7 +29,7 @@ const (
 func (s *service) resize() {
 	first := &s.first.machine
 	of := first.Service
-	if first.Relayed != "" { // a second instance would find its port in use
+	if first.Relayed != "" { // see Machine.InstanceLimit
 		of.Min, of.Max = 0, 1
 	}
 	s.others = slices.DeleteFunc(s.others, func(i *instance) bool {

@@ -27,6 +27,10 @@ func (s *service) publish() {
 		s.status.State = core.ServiceStarting
 	}
 	s.status.Hangs = m.Hangs()
+	s.status.InstanceLimit = m.InstanceLimit()
+	if limit := s.status.InstanceLimit; limit != "" && limit != old.InstanceLimit {
+		s.first.log(true, limit)
+	}
 	s.status.Diverted = s.diverted
 	s.status.Deploying = s.describeDeployment()
 	s.status.DeployError = s.deployment.Failure(m)

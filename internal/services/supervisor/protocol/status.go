@@ -38,6 +38,8 @@ type Status struct {
 	Crashed time.Time `json:"crashed,omitzero"`  // time of the last one
 	Crash   string    `json:"crash,omitempty"`   // cause of the last one
 
+	InstanceLimit string `json:"instance_limit,omitempty"` // as in core.ServiceStatus
+
 	// ContainerPort is the port that the program binds, if Port differs from it.
 	ContainerPort uint16 `json:"container_port,omitempty"`
 
