@@ -25,6 +25,7 @@ const (
 // serviceDraft holds a local service before validation.
 type serviceDraft struct {
 	at        value // the service's name
+	command   value
 	conf      core.Service
 	listener  *listenerDraft // nil if no listener leads to the service
 	pooled    bool           // its instances are the nodes of a pool
@@ -42,6 +43,7 @@ func (f *configDraft) readServices(d *decoder, v value) {
 		}
 		v.kind = "a block of settings, as in { command: [ node, server.js ], port: 3000 }"
 		d.section(v, s.settings(d)...)
+		s.checkUniqueOption(d)
 		f.services = append(f.services, s)
 	})
 }
@@ -91,9 +93,23 @@ func (s *serviceDraft) settings(d *decoder) []setting {
 // readCommand reads the service's command. A container command that cannot work is only a warning,
 // so that it does not keep the other services from starting; "roost run" reports it as an error.
 func (s *serviceDraft) readCommand(d *decoder, v value) {
+	s.command = v
 	s.conf.Command = d.commandWords(v)
 	if _, err := dockerrun.Parse(s.conf.Command); err != nil && d.flags == nil {
 		d.warn(v, CodeValue, "", "the service cannot start: %v", err)
+	}
+}
+
+// checkUniqueOption warns if an option of a container keeps a second instance from starting. That would
+// otherwise show only under load.
+func (s *serviceDraft) checkUniqueOption(d *decoder) {
+	container, _ := dockerrun.Parse(s.conf.Command)
+	if container == nil || s.conf.Max <= 1 {
+		return
+	}
+	if option := container.UniqueOption(); option != "" {
+		d.warn(s.command, CodeConflict, "remove that option",
+			"only one instance can run although instances allows %d, because two containers cannot both have %s", s.conf.Max, quoted(option))
 	}
 }
 

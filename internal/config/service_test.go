@@ -162,3 +162,22 @@ services: { big: { command: a, port: 1, exclusive: [ gpu0, gpu1 ] } }
 		}
 	}
 }
+
+func TestUniqueContainerOptionWarnsOnlyWithSeveralInstances(t *testing.T) {
+	for service, want := range map[string]string{
+		"command: docker run --rm --name shop app, instances: 0-4": `allows 4, because two containers cannot both have "--name shop"`,
+		"instances: 2, command: podman run -p 9090:90 app":         `allows 2, because two containers cannot both have "--publish 9090:90"`,
+		"command: docker run --rm --name shop app, instances: 1":   "",
+		"command: docker run --rm app, instances: 0-4":             "",
+		"command: server --name shop, instances: 0-4":              "",
+	} {
+		text := "listeners: { web: { address: ':80', service: shop } }\nservices: { shop: { port: 1, " + service + " } }"
+		cfg, ds := parse("roost.yaml", []byte(text), testSystem(t))
+		if cfg == nil {
+			t.Fatalf("%s: rejected with %v, want it accepted", service, ds)
+		}
+		if got := fmt.Sprint(ds); !strings.Contains(got, want) || (want == "" && len(ds) > 0) {
+			t.Errorf("%s: diagnostics %s, want %q", service, got, want)
+		}
+	}
+}

@@ -175,6 +175,32 @@ func (c *Command) OwnKernel() bool {
 // Name returns the name that the command gives its container, or "".
 func (c *Command) Name() string { return c.options.last("name") }
 
+// UniqueOption returns an option whose value only one container can have at a time, such as
+// "--name shop". It returns "" if there is none.
+func (c *Command) UniqueOption() string {
+	for _, name := range []string{"name", "ip", "ip6"} {
+		if value := c.options.last(name); value != "" {
+			return "--" + name + " " + value
+		}
+	}
+	if c.HostNetwork() { // the engine ignores published ports
+		return ""
+	}
+	if i := slices.IndexFunc(c.options["publish"], fixesHostPort); i >= 0 {
+		return "--publish " + c.options["publish"][i]
+	}
+	return ""
+}
+
+// fixesHostPort reports whether a value of "--publish" leaves the engine no choice of the host's port.
+func fixesHostPort(value string) bool {
+	mapping, _, _ := strings.Cut(value, "/")
+	outside, containerPort := cutLast(mapping)
+	_, hostPort := cutLast(outside)
+	picksFromRange := strings.Contains(hostPort, "-") && !strings.Contains(containerPort, "-")
+	return hostPort != "" && hostPort != "0" && !picksFromRange
+}
+
 // HostNetwork reports whether the container shares the host's network.
 func (c *Command) HostNetwork() bool { return c.options.last("network") == "host" }
 

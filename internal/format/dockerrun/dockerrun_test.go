@@ -92,6 +92,26 @@ func TestObstacles(t *testing.T) {
 	}
 }
 
+func TestUniqueOption(t *testing.T) {
+	for command, want := range map[string]string{
+		"docker run app --name shop":                   "",
+		"docker run -P -p 9090 -p 0:9091 app":          "",
+		"docker run -p 127.0.0.1::9090 -p [::1]::1 a":  "",
+		"docker run -p 9000-9009:9090 app":             "",
+		"docker run --net host -p 9090:9090 app":       "",
+		"docker run --rm --name shop app":              "--name shop",
+		"podman run --replace --name=shop app":         "--name shop",
+		"docker run --net shop --ip 172.20.0.5 app":    "--ip 172.20.0.5",
+		"docker run -p 80 -p 9090:90/udp app":          "--publish 9090:90/udp",
+		"docker run -p [::1]:9090:90 app":              "--publish [::1]:9090:90",
+		"docker run --publish 9000-9001:9000-9001 app": "--publish 9000-9001:9000-9001",
+	} {
+		if got := mustParse(t, command).UniqueOption(); got != want {
+			t.Errorf("UniqueOption() of %q = %q, want %q", command, got, want)
+		}
+	}
+}
+
 func TestPublish(t *testing.T) {
 	for command, want := range map[string]string{
 		"docker run app":                        "--publish 127.0.0.1::3000",
