@@ -37,9 +37,12 @@ func TestOnlyAContainerNeedsAConfirmedAddress(t *testing.T) {
 				joinNetwork(t, r)
 				r.Lookup(t.Context(), c.host, 0)
 				r.query = query
-				time.Sleep(freshFor)
+				time.Sleep(50 * time.Millisecond)
 				if addrs := r.Cached(c.host); (addrs == nil) != c.isContainer {
-					t.Errorf("Cached(%q) = %v after %v, want nil: %t", c.host, addrs, freshFor, c.isContainer)
+					t.Errorf("Cached(%q) = %v after 50 ms, want nil: %t", c.host, addrs, c.isContainer)
+				}
+				if !c.isContainer {
+					time.Sleep(lifetime)
 				}
 				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 				defer cancel()

@@ -24,7 +24,8 @@ func (r *Resolver) Dial(ctx context.Context, d *net.Dialer, network, addr string
 	}
 	began := time.Now()
 	won := r.race(ctx, d, host, addrs, port)
-	if won.err != nil || time.Since(began) < core.SlowConnect {
+	isConfirmed := time.Since(began) < core.SlowConnect && slices.Contains(r.Cached(host), won.addr)
+	if won.err != nil || isConfirmed {
 		return won.conn, won.err
 	}
 	addrs, err = r.Lookup(ctx, host, timeLeft(ctx))

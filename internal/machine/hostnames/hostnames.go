@@ -7,7 +7,7 @@
 //     reported not to exist gets no new connections.
 //  3. The addresses are dialed in order, each with a head start, and the first connection wins. Those that have
 //     lately lost such a race come last.
-//  4. A connection that was slow to open is used only if the name still has its address.
+//  4. A connection that was slow to open, or has outlasted its answer, is used only if the name still has its address.
 //  5. When a name loses an address, its Generation changes, and older connections get no further requests. That
 //     waits while the answers keep changing, because each then has only a part of the addresses. A name that
 //     does not exist loses its addresses when its last answer expires.
@@ -127,7 +127,7 @@ func (r *Resolver) startQuery(host string, timeout time.Duration) (n *name, done
 	n = r.nameFor(host)
 	switch {
 	case n.pending != nil:
-	case time.Since(n.answeredAt) < freshFor:
+	case n.isFresh():
 	case r.ctx.Err() != nil:
 		n.err = r.ctx.Err()
 	default:

@@ -346,6 +346,14 @@ func TestFamiliesAlternateAndAnOvertakenAddressComesLastForAWhile(t *testing.T) 
 }
 
 func TestSlowDialIsRepeatedIfTheNameHasMoved(t *testing.T) {
+	testDialIsRepeatedAfter(t, time.Second, func(*testing.T, *Resolver) {})
+}
+
+func TestDialThatOutlastsTheAnswerForAContainerIsRepeatedIfTheNameHasMoved(t *testing.T) {
+	testDialIsRepeatedAfter(t, containerLifetime, joinNetwork)
+}
+
+func testDialIsRepeatedAfter(t *testing.T, delay time.Duration, prepare func(*testing.T, *Resolver)) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -354,13 +362,14 @@ func TestSlowDialIsRepeatedIfTheNameHasMoved(t *testing.T) {
 	_, port, _ := net.SplitHostPort(ln.Addr().String())
 	clocktest.Run(t, func(t *testing.T) {
 		r := start(t, answers(0, "127.0.0.1"))
+		prepare(t, r)
 		errNewAddress := errors.New("the new address was dialed")
 		d := &net.Dialer{Control: func(_, addr string, _ syscall.RawConn) error {
 			if addr != ln.Addr().String() {
 				return errNewAddress
 			}
 			r.query = answers(0, "127.0.0.2")
-			time.Sleep(time.Second)
+			time.Sleep(delay)
 			return nil
 		}}
 		if _, err := r.Dial(t.Context(), d, "tcp", "a.test:"+port); !errors.Is(err, errNewAddress) {

@@ -11,7 +11,10 @@ const (
 	// lifetime is how long an answer serves new connections. With much less, a few busy names exceed the rate limits of
 	// common resolvers.
 	lifetime = 5 * time.Second
-	// freshFor is how long an answer is too new to be repeated. It is also the lifetime for a container.
+	// containerLifetime replaces it for a container. In docker compose up, the next owner of an address can serve 0.2 s
+	// after the last answer for the previous one.
+	containerLifetime = 50 * time.Millisecond
+	// freshFor is how long any other result is too new to be repeated.
 	freshFor = 250 * time.Millisecond
 
 	// A call waits for a name with addresses for its timeout divided by waitDivisor, which leaves
@@ -113,9 +116,17 @@ func (n *name) noteMissing() {
 
 func (n *name) lifetime() time.Duration {
 	if n.isContainer {
-		return freshFor
+		return containerLifetime
 	}
 	return lifetime
+}
+
+// isFresh reports whether the result of the last query is too new to be repeated.
+func (n *name) isFresh() bool {
+	if n.err != nil {
+		return time.Since(n.answeredAt) < freshFor
+	}
+	return time.Since(n.answeredAt) < min(freshFor, n.lifetime())
 }
 
 // needsAnswer reports whether the name has no addresses that could stand in for a late answer.

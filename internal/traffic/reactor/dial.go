@@ -31,7 +31,7 @@ import (
 //	connectTimeout  dial the next address as well (dial_race.go)
 //	connectDone     read the result from the kernel
 //	addrFailed      continue with the next address
-//	confirmAddress  resolve the name again after a slow connect
+//	confirmAddress  resolve the name again if the answer has become old meanwhile
 //	connected       start TLS if the pool uses it (tls_node.go)
 //	dialDone        send the request or start the tunnel
 //	dialFailed      all addresses failed: try another node or reply with an error

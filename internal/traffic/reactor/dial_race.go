@@ -83,7 +83,7 @@ func (l *loop) endRace(d *dialing) {
 		l.reportOvertaken(d)
 	}
 	l.closeAside(d)
-	if d.confirmation == unconfirmed && l.now.Sub(d.began) >= core.SlowConnect {
+	if d.confirmation == unconfirmed && l.needsConfirmation(d) {
 		l.confirmAddress(d)
 		return
 	}

@@ -51,7 +51,7 @@ func (e *Engine) resolver() Resolver {
 // Dials have their own timeout.
 const lookupTimeout = 10 * time.Second
 
-// confirmation is the state of the second lookup that follows a slow connect.
+// confirmation is the state of the second lookup that follows a connect which was slow, or has outlasted its answer.
 type confirmation uint8
 
 const (
@@ -72,6 +72,13 @@ func (l *loop) resolve(d *dialing, host string) {
 		l.arm(d.client, d.timeLeft(l.now))
 	}
 	l.awaitLookup(d, host)
+}
+
+// needsConfirmation reports whether another machine may have taken the address to which d has just connected.
+func (l *loop) needsConfirmation(d *dialing) bool {
+	host, _ := core.SplitHostName(d.attempt.Addr)
+	isStillCached := slices.Contains(l.engine.resolver().Cached(host), d.addrs[d.current].addr.Addr())
+	return !isStillCached || l.now.Sub(d.began) >= core.SlowConnect
 }
 
 // confirmAddress holds the dial's connected socket until its name has been resolved again.

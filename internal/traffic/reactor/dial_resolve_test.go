@@ -187,6 +187,20 @@ func TestSlowConnectIsUsedOnlyIfTheNameStillHasItsAddress(t *testing.T) {
 	}
 }
 
+func TestConnectThatOutlastsItsAnswerIsConfirmed(t *testing.T) {
+	s := newTestLoop(t, nil, slowName+":80")
+	r := s.resolveTo("192.0.2.31")
+	s.dialsHang = true
+	s.client(1<<20, getRequest)
+	r.cached = nil
+	s.node(0).finishConnect(0)
+	s.turns(3)
+	s.answerLookup(nil, "192.0.2.32")
+	if len(s.node(0).out) > 0 || !s.node(0).closed {
+		t.Errorf("the old address got %q, and is closed: %t; want nothing, and true", s.node(0).out, s.node(0).closed)
+	}
+}
+
 func TestGreetingThatArrivesDuringTheSecondLookupIsDelivered(t *testing.T) {
 	s := newTestLoop(t, serveTCP, slowName+":80")
 	s.resolveTo("192.0.2.31")
