@@ -151,15 +151,43 @@ type Table struct {
 	SlotBits uint8
 	Pages    []*Page // nil after SetRows; use Row to read rows
 	Digest   Digest  // digest of all fields above except Epoch
-	// Stride holds at most MaxStrides strides that are coprime to len(Roster). Past its row, a Walk
-	// uses one of them to visit every node once.
+	// Stride holds at most MaxStrides strides that are coprime to RingLen. Past its row, a Walk
+	// uses one of them to visit every node of the ring once.
 	Stride []uint32
+	// Ring holds the nodes with a weight in the order of their names, if the table places by name. Otherwise
+	// it is nil, and the ring is the roster, whose order and length depend on the pool's history.
+	Ring []NodeRef
 
 	// These fields replace Pages; see SetRows.
 	rows      []Row
 	rowIndex  []uint64 // for each slot, an index into rows
 	indexBits uint32   // width of an index: 1, 2, 4 or 8, so that none spans two words
 	indexMask uint64
+}
+
+// ByNameHash returns the hash of the tables whose orders are a function of the nodes' names and weights alone. It is
+// the same in every cluster, and it marks such a table, because the format of tables has no other field for that.
+func ByNameHash() Hash {
+	return Hash{Algo: SipHash13, Key: [16]byte([]byte("roost by name v1"))}
+}
+
+// PlacesByName reports whether the table has the ByNameHash.
+func (t *Table) PlacesByName() bool { return t.Hash == ByNameHash() }
+
+// RingLen returns the number of nodes in the ring, through which the order of a key continues after its row.
+func (t *Table) RingLen() int {
+	if t.Ring != nil {
+		return len(t.Ring)
+	}
+	return len(t.Roster)
+}
+
+// RingAt returns the node at a position of the ring.
+func (t *Table) RingAt(i uint32) NodeRef {
+	if t.Ring != nil {
+		return t.Ring[i]
+	}
+	return NodeRef(i)
 }
 
 // SetRows replaces the pages of a table that is not yet in use with a form for few nodes, which
@@ -266,7 +294,7 @@ func (p *Page) find(k KeyHash) *Exception {
 }
 
 // Walk iterates over a key's candidate nodes in order: the homes of its exception or slot, the rest
-// of the slot's row, and then every node of the roster once. The start and the coprime stride of
+// of the slot's row, and then every node of the ring once. The start and the coprime stride of
 // that last pass depend on the slot. A node may be yielded up to three times.
 //
 // The zero Walk is not usable; get one from Table.Walk. A Walk is a plain value and does not
@@ -277,7 +305,7 @@ type Walk struct {
 	homes []NodeRef
 	slot  uint32
 	i     uint32 // number of candidates consumed
-	at    uint32 // current position in the pass over the roster
+	at    uint32 // current position in the pass over the ring
 	Homes int    // number of leading candidates that are homes
 	Cause Cause  // cause of the key's exception; 0 if there is none
 }
@@ -323,10 +351,28 @@ func (w *Walk) Next() (ref NodeRef, isHome bool) {
 	return w.turn(start + RowLen), false
 }
 
-// turn takes one step of the pass over the whole roster. The stride and the start depend on
+// NextDistinct is like Next, but yields each node only once.
+func (w *Walk) NextDistinct() (ref NodeRef, isHome bool) {
+	rowEnd := RowLen
+	if w.Cause != 0 {
+		rowEnd += len(w.homes)
+	}
+	for {
+		ref, isHome = w.Next()
+		if ref == NoNode || isHome {
+			return ref, isHome
+		}
+		wasInRow := int(w.i) > rowEnd && slices.Contains(w.row[:], ref)
+		if !wasInRow && !slices.Contains(w.homes, ref) {
+			return ref, false
+		}
+	}
+}
+
+// turn takes one step of the pass over the whole ring. The stride and the start depend on
 // different digits of the slot number, so that slots that start at the same node diverge.
 func (w *Walk) turn(start int) NodeRef {
-	n := uint32(len(w.t.Roster))
+	n := uint32(w.t.RingLen())
 	if n == 0 || int(w.i) >= start+int(n) {
 		return NoNode
 	}
@@ -339,7 +385,7 @@ func (w *Walk) turn(start int) NodeRef {
 		}
 	}
 	w.i++
-	return NodeRef(w.at)
+	return w.t.RingAt(w.at)
 }
 
 // Homes appends a key's homes to dst in order of preference, given the agreed dead nodes. It omits
@@ -425,6 +471,8 @@ type Intent struct {
 	Nodes  []Node      `json:"Nodes" setting:"-"`
 	Pins   []PinIntent `json:"Pins" setting:"-"`
 	Policy Policy      `json:"Policy" setting:""`
+	// ByName selects the ByNameHash. It is not in Policy, whose encoding cannot change.
+	ByName bool `json:"ByName,omitempty" setting:"placement,words=balanced|by_name"`
 }
 
 // PinIntent is an operator's choice of homes for one key, or of only their number.

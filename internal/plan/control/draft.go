@@ -48,7 +48,11 @@ func (w *World) fork(now mono.Time, c core.Change) *fork {
 	id := c.On()
 	f := &fork{now: now, overdue: w.overdueAt(now), change: c, refusal: w.checkPeers(c), edits: cmp.Or(w.edits, &core.Edits{}), leads: w.cluster.leads(now)}
 	f.cfg, f.sources = w.ClusterConfig()
-	f.base = w.tableBase(now, id, place.HashFor(w.cfg.Cluster))
+	hash := place.HashFor(w.cfg.Cluster)
+	if conf := f.conf(); conf != nil {
+		hash = hashOf(conf, hash)
+	}
+	f.base = w.tableBase(now, id, hash)
 	if h := f.base.handover; h != nil {
 		add, adds := c.(core.AddNode)
 		returns := slices.ContainsFunc(h.Vacancies, func(v place.Vacancy) bool { return v.Node == add.Node.ID })
@@ -140,11 +144,19 @@ func (p *plan) explains(t *core.Table) bool {
 		pins == len(p.intent.Pins) && !slices.ContainsFunc(p.intent.Pins, differs)
 }
 
+// conf returns the configuration of the change's pool, or nil if there is no such pool.
+func (f *fork) conf() *core.Pool {
+	i := slices.IndexFunc(f.cfg.Pools, func(p core.Pool) bool { return p.ID == f.change.On() })
+	if i < 0 {
+		return nil
+	}
+	return &f.cfg.Pools[i]
+}
+
 // merge returns the desired state of the pool under the edits e.
 func (f *fork) merge(e *core.Edits) *core.Pool {
-	i := slices.IndexFunc(f.cfg.Pools, func(p core.Pool) bool { return p.ID == f.change.On() })
 	one := *f.cfg
-	one.Pools = one.Pools[i : i+1]
+	one.Pools = []core.Pool{*f.conf()}
 	merged, _ := intent.Merge(&one, e, f.sources, f.overdue)
 	return &merged[0]
 }

@@ -27,7 +27,7 @@ type plan struct {
 // Errors in other balancers' pools are only logged.
 func (w *World) planTables(now mono.Time, cluster string, pools []core.Pool, own int) (map[core.PoolID]*plan, error) {
 	leads := w.cluster.leads(now)
-	hash := place.HashFor(cluster)
+	clusterHash := place.HashFor(cluster)
 	plans := make(map[core.PoolID]*plan, len(pools))
 	jobs := make([]tableJob, 0, len(pools))
 	for i := range pools {
@@ -38,7 +38,7 @@ func (w *World) planTables(now mono.Time, cluster string, pools []core.Pool, own
 			plans[id] = &plan{table: current}
 			continue
 		}
-		base := w.tableBase(now, id, hash)
+		base := w.tableBase(now, id, hashOf(&pools[i], clusterHash))
 		if groups, prev := w.groupsOf(now, &pools[i], current); groups != nil {
 			base.groups = groups
 			base.prev = prev
@@ -70,6 +70,14 @@ func (w *World) planTables(now mono.Time, cluster string, pools []core.Pool, own
 		}
 	}
 	return plans, errors.Join(errs...)
+}
+
+// hashOf returns the hash of a pool's tables, which also selects their placement.
+func hashOf(conf *core.Pool, clusterHash core.Hash) core.Hash {
+	if conf.Intent.ByName {
+		return core.ByNameHash()
+	}
+	return clusterHash
 }
 
 // tableJob is the planning of one pool's table. Jobs share no mutable state.
@@ -240,7 +248,7 @@ func (w *World) inForce(c core.Change) bool {
 	if current == nil {
 		return false
 	}
-	in := place.Input{Pool: c.On(), Hash: place.HashFor(w.cfg.Cluster), Policy: current.Policy, KeepSlots: true}
+	in := place.Input{Pool: c.On(), Hash: hashOf(&p.conf, place.HashFor(w.cfg.Cluster)), Policy: current.Policy, KeepSlots: true}
 	for _, r := range current.Roster {
 		if r.Weight > 0 {
 			in.Nodes = append(in.Nodes, fromRoster(&r))

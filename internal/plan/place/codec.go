@@ -36,7 +36,7 @@ const (
 )
 
 // Encode serializes a table for a store or another balancer. Any table from Build round-trips
-// through [Decode]. Stride is omitted because it follows from the roster's length.
+// through [Decode]. Ring and Stride are omitted because they follow from the roster.
 func Encode(t *core.Table) []byte { return new(Workspace).Encode(t) }
 
 // Encode is like the function [Encode].
@@ -195,7 +195,7 @@ func (ws *Workspace) decode(body []byte) (*core.Table, error) {
 		return nil, d.err
 	}
 	setExceptions(t, exceptions, func(i uint32) *core.Page { return t.Pages[i] })
-	t.Stride = strides(len(t.Roster))
+	setRing(t)
 	return t, nil
 }
 

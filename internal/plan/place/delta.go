@@ -202,7 +202,7 @@ func patch(old *core.Table, body []byte) (*core.Table, error) {
 	slices.SortFunc(exceptions, func(a, b core.Exception) int { return byKey(a, b.Key) })
 	setExceptions(t, exceptions, own)
 	pack(t)
-	t.Stride = strides(len(t.Roster))
+	setRing(t)
 	return t, nil
 }
 

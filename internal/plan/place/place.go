@@ -10,6 +10,8 @@
 // The tolerance is 2 % in a first table, where no key is warm yet. Later tables allow 5 % and one slot,
 // because each correction moves keys. A few slots therefore miss their top-ranked node, and a key's home
 // cannot be computed without the table.
+//
+// Tables with [core.ByNameHash] are the exception: they have no tolerance and no history (by_name.go).
 package place
 
 import (
@@ -28,7 +30,7 @@ import (
 // Nodes and Pins does not matter.
 type Input struct {
 	Pool   core.PoolID
-	Hash   core.Hash
+	Hash   core.Hash // with core.ByNameHash, Handover, KeepSlots and PeakNodes have no effect
 	Policy core.Policy
 	Nodes  []core.Node
 	Pins   []core.PinIntent
@@ -127,14 +129,23 @@ func (ws *Workspace) build(prev *core.Table, in *Input) (*core.Table, error) {
 		Policy:   in.Policy,
 		Roster:   roster,
 		SlotBits: slotBits(max(len(in.Nodes), in.PeakNodes)),
-		Stride:   strides(len(roster)),
 	}
+	setRing(t)
 	if prev != nil {
 		t.Epoch = prev.Epoch
+	}
+	switch {
+	case t.PlacesByName():
+		t.SlotBits = byNameSlotBits
+	case prev != nil && !prev.PlacesByName():
 		t.SlotBits = max(t.SlotBits, prev.SlotBits)
 	}
 	d := ws.newDraft(t)
+	pins := in.Pins
 	switch {
+	case t.PlacesByName():
+		d.rankByName(prev, changed)
+		pins = d.rankPins(t, pins)
 	case prev == nil || prev.Hash != in.Hash:
 		d.buildFirst()
 	case !d.inherit(prev, changed):
@@ -153,7 +164,7 @@ func (ws *Workspace) build(prev *core.Table, in *Input) (*core.Table, error) {
 		return t, nil
 	}
 	t.Pages = d.pages()
-	if err := placeExceptions(t, prev, in.Pins); err != nil {
+	if err := placeExceptions(t, prev, pins); err != nil {
 		return nil, err
 	}
 	reusePages(t, prev)
@@ -183,6 +194,14 @@ func check(in *Input) error {
 
 func slotBits(nodes int) uint8 {
 	return uint8(min(max(bits.Len(uint(max(1, nodes)*SlotsPerNode-1)), core.MinSlotBits), core.MaxSlotBits))
+}
+
+// setRing derives the Ring and the Stride of t from its hash and its roster.
+func setRing(t *core.Table) {
+	if t.PlacesByName() {
+		t.Ring = sortedByName(t.Roster)
+	}
+	t.Stride = strides(t.RingLen())
 }
 
 // strides returns up to MaxStrides numbers coprime to n, spread between 1 and n-1.

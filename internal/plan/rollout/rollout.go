@@ -53,7 +53,7 @@ type vacancy struct {
 // Gains lists the nodes that got their first slots in a table. The value is true for an heir.
 type Gains map[core.NodeID]bool
 
-// standing is a node's part in a table. owed is false if its weight is too small for a slot.
+// standing is a node's part in a table. owed is false if its weight is too small for a slot, or if only its name can earn it one.
 type standing struct{ open, hasSlots, owed bool }
 
 func standings(t *core.Table) map[core.NodeID]standing {
@@ -71,7 +71,8 @@ func standings(t *core.Table) map[core.NodeID]standing {
 	}
 	all := make(map[core.NodeID]standing, len(t.Roster))
 	for ref, n := range t.Roster {
-		all[n.ID] = standing{n.IsOpen(), hasSlots[ref], uint64(n.Weight)*uint64(t.Slots()) >= weights}
+		owed := !t.PlacesByName() && uint64(n.Weight)*uint64(t.Slots()) >= weights
+		all[n.ID] = standing{n.IsOpen(), hasSlots[ref], owed}
 	}
 	return all
 }
@@ -229,6 +230,9 @@ func (s *State) open(now mono.Time) (all []place.Vacancy) {
 // been healthy, or now if it is not.
 func (s *State) Handover(prev *core.Table, readyAt func(core.NodeID) mono.Time, now mono.Time) (h *place.Handover, due mono.Time) {
 	if prev == nil || s.table == nil || s.table.Digest != prev.Digest {
+		return nil, 0
+	}
+	if prev.PlacesByName() { // no node waits or inherits there
 		return nil, 0
 	}
 	h = &place.Handover{Vacancies: s.open(now)}

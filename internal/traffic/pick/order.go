@@ -6,7 +6,7 @@ import (
 	"roost/internal/core"
 )
 
-// order is a key's ordering of the nodes: the row of its slot, followed by the rest of the roster.
+// order is a key's ordering of the nodes: the row of its slot, followed by the rest of the ring.
 // Unlike a [core.Walk], it contains each node exactly once and supports random access.
 type order struct {
 	table *core.Table
@@ -24,14 +24,14 @@ func (o *order) at(i int) core.NodeRef {
 	if i < core.RowLen {
 		return o.row[i]
 	}
-	// A stride that is coprime to the roster's length permutes the roster. If the permutation
+	// A stride that is coprime to the ring's length permutes the ring. If the permutation
 	// yields a node that is already in the row, use the node that it yields at that node's row
 	// position instead.
-	n := uint32(len(o.table.Roster))
+	n := uint32(o.table.RingLen())
 	strides := o.table.Stride
 	stride := strides[o.slot%uint32(len(strides))]
 	for {
-		ref := core.NodeRef((o.slot/core.MaxStrides%n + uint32(i)*stride) % n)
+		ref := o.table.RingAt((o.slot/core.MaxStrides%n + uint32(i)*stride) % n)
 		if i = slices.Index(o.row[:], ref); i < 0 {
 			return ref
 		}
@@ -42,7 +42,7 @@ func (o *order) at(i int) core.NodeRef {
 // requests. Beyond the row the result is an estimate, because an exact count would take time
 // proportional to the number of homes.
 func (o *order) span(p *core.PoolView, homes int) int {
-	if p.ActiveNodes == len(p.Nodes) {
+	if p.ActiveNodes == o.table.RingLen() {
 		return homes
 	}
 	active := p.ActiveNodes
@@ -55,7 +55,7 @@ func (o *order) span(p *core.PoolView, homes int) int {
 			active--
 		}
 	}
-	rest := len(p.Nodes) - core.RowLen
+	rest := o.table.RingLen() - core.RowLen
 	active = max(active, 1)
 	return core.RowLen + min(rest, (homes*rest+active-1)/active)
 }
