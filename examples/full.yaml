@@ -156,11 +156,13 @@ pools:
       - "n3=app.internal:8080*0.5"
       - "unix:/run/app.sock"
     keeps: rooms # cache, sessions, conversations; chooses the defaults of spread, remember and owner
+    placement: balanced # by_name: balancers agree without a cluster; not where rooms move in steps
+    max_nodes: off # or 3, for a cache: no key uses more nodes, however hot it is
     homes: 3
     spread: true # hot keys get more homes; no effect with an owner
     remember: off # or 10m: a new key takes the least busy node, and stays there; not with an owner
     new_keys: auto # by_load, by_table: where a session begins whose key the client has chosen
-    concurrency: off # or 16, for a cache: no key leaves a home that has fewer requests at once
+    concurrency: off # or 16, or auto, for a cache: no key leaves a home that has fewer requests at once
     fallback: try # while no node is healthy; or refuse, or another pool
     owner: available # each key lives on a single node; none: requests may go to its next homes
     hold_for: 3s # how long requests wait while the balancers agree on that node's health

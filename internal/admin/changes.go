@@ -96,7 +96,12 @@ func (r *router) changeRoutes() {
 			Body api.Pin
 		}) (*answerWithETag[api.Changed], error) {
 			pin := core.PinIntent{Key: in.Body.Key, Nodes: in.Body.Nodes, Homes: in.Body.Homes}
-			return r.change(ctx, in.ChangeParams, core.SetPin{Pool: in.Pool, Pin: pin})
+			done, err := r.change(ctx, in.ChangeParams, core.SetPin{Pool: in.Pool, Pin: pin})
+			if err == nil && r.options.Key != nil {
+				key, _ := r.options.Key(in.Pool, pin.Key) // fails only for a pool of another balancer, whose routes are unknown
+				done.Body.Warning = key.Warning
+			}
+			return done, err
 		})
 	add(r, http.MethodDelete, "/pools/{pool}/pins", "unpin", "Remove a pin", offered, errors,
 		func(ctx context.Context, in *struct {

@@ -22,10 +22,10 @@ func keysCommand() *cobra.Command {
 		Short: "Show the nodes of a key, or pin it to others",
 		Long: "Keys shows the pinned keys. All other keys follow the table; 'roost keys where' shows their nodes.\n" +
 			"A pin overrides the table, and survives restarts.",
-		Example: "  roost keys where billing/report\n" +
-			"  roost keys pin billing/report b c\n" +
-			"  roost keys pin billing/report --homes 10\n" +
-			"  roost keys unpin billing/report",
+		Example: "  roost keys where /billing/report\n" +
+			"  roost keys pin /billing/report b c\n" +
+			"  roost keys pin /billing/report --homes 10\n" +
+			"  roost keys unpin /billing/report",
 		Args: verbs,
 	}
 	o.register(cmd.PersistentFlags())
@@ -96,6 +96,7 @@ func where(o *online) *cobra.Command {
 		if o.output == "json" {
 			return asJSON(cmd.OutOrStdout(), k)
 		}
+		printWarning(cmd, k.Warning)
 		tw := tabwriter.NewWriter(cmd.OutOrStdout(), 0, 0, 2, ' ', 0)
 		fmt.Fprintf(tw, "key\t%q in pool %s\n", k.Key, k.Pool)
 		if k.Keeps != "" { // an older balancer does not report it
@@ -110,7 +111,9 @@ func where(o *online) *cobra.Command {
 			homes = "none: no node is available"
 		}
 		fmt.Fprintf(tw, "\nhomes\t%s\n", clean(homes))
-		if len(k.Next) > 0 {
+		if len(k.Next) > 0 && k.Limited {
+			fmt.Fprintf(tw, "next\t%s, only in place of a home that is out of service (max_nodes)\n", clean(join(k.Next)))
+		} else if len(k.Next) > 0 {
 			fmt.Fprintf(tw, "next\t%s\n", clean(join(k.Next)))
 		}
 		if k.Spread.Homes > 0 { // an older balancer does not report it
@@ -166,8 +169,9 @@ func pin(o *online) *cobra.Command {
 		Use:   "pin KEY NODE... | KEY --homes N",
 		Short: "Pin a key to nodes",
 		Long: "Pin makes the given nodes the homes of a key, best first. With --homes it sets only their number, and Roost chooses\n" +
-			"the nodes. Pinning a key again replaces its pin.",
-		Example:               "  roost keys pin billing/report b c\n  roost keys pin billing/report --homes 10",
+			"the nodes. Pinning a key again replaces its pin.\n" +
+			"Write the key as its route extracts it; 'roost explain URL' prints that. The default key, the path, begins with a slash.",
+		Example:               "  roost keys pin /billing/report b c\n  roost keys pin /billing/report --homes 10",
 		Args:                  keyAndArgs(0, -1),
 		ValidArgsFunction:     o.completeNodes(1, maxPinHomes),
 		DisableFlagsInUseLine: true,

@@ -388,9 +388,17 @@ func (o *online) changed(cmd *cobra.Command, done *api.Changed, err error, forma
 	if o.output == "json" {
 		return asJSON(cmd.OutOrStdout(), done)
 	}
+	defer printWarning(cmd, done.Warning)
 	if done.Preview != nil {
 		return showPreview(cmd.OutOrStdout(), done.Preview)
 	}
 	_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s%s\n", clean(fmt.Sprintf(format, args...)), clean(tableVersion(" (%s)", done.Epoch)))
 	return err
+}
+
+// printWarning prints a warning of the balancer, unless that is empty.
+func printWarning(cmd *cobra.Command, text string) {
+	if text != "" {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s\n", clean(text))
+	}
 }

@@ -24,6 +24,8 @@ func (s *source) register(fs *pflag.FlagSet) {
 	fs.Var((*listFlag)(&s.flags.Listen), "listen", "address to listen on, e.g. :8080 or unix:/run/roost.sock; repeatable (default :8080)")
 	fs.Var((*listFlag)(&s.flags.Nodes), "nodes", "nodes, separated by commas: host:port, [v6]:port or unix:/path, each optionally NAME=ADDRESS*WEIGHT, or a source such as dns:api.internal:80; repeatable")
 	fs.IntVar(&s.flags.Homes, "homes", 0, "number of homes (preferred nodes) per key, used in order as its load grows (default 3)")
+	fs.StringVar(&s.flags.MaxNodes, "max-nodes", "", "most nodes that one key uses, however hot it is, or off (default off)")
+	fs.StringVar(&s.flags.Placement, "placement", "", "balanced, or by_name, with which balancers that list the same nodes agree without a cluster (default balanced)")
 	fs.StringVar(&s.flags.Key, "key", "", "affinity key; requests with the same key go to the same nodes: path, path[N], host, method, header:NAME, query:NAME, cookie:NAME, jwt:CLAIM, client_ip, sni, none, or a template such as '{header:X-Org}/{path[0]}' (default path)")
 	fs.StringVar(&s.flags.OnMissing, "on-missing-key", "", "how to handle a request without a key: balance, reject, client_ip or set_cookie (default balance)")
 	fs.StringVar(&s.flags.Keeps, "keeps", "", "what nodes keep for a key, which decides when it may move: cache, sessions, conversations or rooms (default: implied by the key)")

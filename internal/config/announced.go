@@ -77,6 +77,7 @@ func (r *announceDraft) readPool(d *decoder, v value) {
 	r.conf.KeyDecides = p.keyDecides()
 	r.conf.Written = p.written
 	p.applyKeeps(d, core.KeepsCache)
+	p.checkMaxNodes(d)
 	if r.conf.KeyDecides {
 		p.leaveToKey()
 	}

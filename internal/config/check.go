@@ -40,6 +40,7 @@ func (d *decoder) config(root *yaml.Node) (*core.Config, Diagnostics) {
 	// These warnings would be noise next to errors: a misspelled pool would also be reported as
 	// unused.
 	d.checkPools(f)
+	d.checkPins(f)
 	d.checkSpellings(f)
 	d.checkRates(f)
 	d.checkSendToAll(f)

@@ -24,6 +24,8 @@ type Flags struct {
 	Nodes     []string // --nodes: like Listen, but of [NAME=]ADDRESS[*WEIGHT]
 	Homes     int      // --homes
 	HomesSet  bool     // --homes was given, so 0 is an error, not the default
+	MaxNodes  string   // --max-nodes: a number or off
+	Placement string   // --placement: balanced or by_name
 	Key       string   // --key: as in a file
 	OnMissing string   // --on-missing-key: balance, reject, client_ip or set_cookie
 	Keeps     string   // --keeps: cache, sessions, conversations or rooms
@@ -283,7 +285,8 @@ func (d *decoder) document(f Flags) *yaml.Node {
 				"delay", optional("--ready-delay", f.ReadyDelay))))
 	} else {
 		routes = list("--key", block("--key", "name", text("", "default"), "key", optional("--key", f.Key), "on_missing_key", optional("--on-missing-key", f.OnMissing)))
-		pools = block("--nodes", "default", block("--nodes", "nodes", nodes, "keeps", optional("--keeps", f.Keeps), "homes", homes, "protocol", optional("--protocol", f.Protocol),
+		pools = block("--nodes", "default", block("--nodes", "nodes", nodes, "keeps", optional("--keeps", f.Keeps), "homes", homes,
+			"max_nodes", optional("--max-nodes", f.MaxNodes), "placement", optional("--placement", f.Placement), "protocol", optional("--protocol", f.Protocol),
 			"health", block("--health", "probe", optional("--health", f.Health))))
 	}
 	return block("",

@@ -143,6 +143,7 @@ func (d *decoder) resolveKeeps(f *configDraft) {
 				p.keepClients()
 			}
 		}
+		p.checkMaxNodes(d)
 		p.conf.GuessedCache = p.guessesCache(keyed)
 		var keys []core.KeyProgram
 		for _, r := range routes {

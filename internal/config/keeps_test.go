@@ -228,14 +228,16 @@ pools: { a: { nodes: "10.0.0.1:80" }, b: { nodes: "10.0.0.1:%d" } }`
 
 func TestConcurrencyWarnsWhereItCannotApply(t *testing.T) {
 	for settings, want := range map[string]string{
-		"concurrency: 8":                           "",
-		"concurrency: off, keeps: sessions":        "",
-		"concurrency: 8, limits: { in_flight: 8 }": "",
-		"concurrency: 8, limits: { in_flight: 7 }": "above limits.in_flight",
-		"concurrency: 8, keeps: sessions":          "has no effect",
-		"concurrency: 8, keeps: rooms":             "has no effect",
-		"concurrency: 8, owner: available":         "has no effect",
-		"concurrency: 0":                           "out of range",
+		"concurrency: 8":                              "",
+		"concurrency: off, keeps: sessions":           "",
+		"concurrency: 8, limits: { in_flight: 8 }":    "",
+		"concurrency: 8, limits: { in_flight: 7 }":    "above limits.in_flight",
+		"concurrency: 8, keeps: sessions":             "has no effect",
+		"concurrency: 8, keeps: rooms":                "has no effect",
+		"concurrency: 8, owner: available":            "has no effect",
+		"concurrency: auto, limits: { in_flight: 2 }": "",
+		"concurrency: auto, keeps: sessions":          "has no effect",
+		"concurrency: 0":                              "out of range",
 	} {
 		_, diags := parse("roost.yaml", []byte(fileWith("{ key: path }", settings)), testSystem(t))
 		if len(diags) != min(len(want), 1) || !strings.Contains(fmt.Sprint(diags), want) {

@@ -25,8 +25,10 @@ type poolDraft struct {
 	ports    value
 	owner    value
 	keepsValues
+	placementValues
 	healthTimeout   value
 	nodesAt         value
+	pinKeys         []value
 	broken          bool // some nodes could not be read
 	linkLocal       bool
 	checkPortRouted bool // a route may use the health check's port
@@ -113,15 +115,21 @@ func (p *poolReader) settings(d *decoder) []setting {
 			p.broken = d.found.count(Error) > before || (p.ports.written() && d.hasErrorIn(p.ports))
 		}, doc: "The nodes that requests go to. Each is `[NAME=]ADDRESS[*WEIGHT]`, such as `10.0.0.11:8080`, `[2001:db8::1]:80`, `unix:/run/app.sock` or `big=app.internal:80*2`, or a block. Host names are resolved again regularly. An entry can also name a discovery source, such as `dns:api.internal:8080`, `srv:_http._tcp.api.internal`, `docker:app=api`, `consul:api` or `kubernetes:default/api:http`; see [Node sources](guide/node-sources.md)."},
 		p.keepsSetting(d),
+		p.placementSetting(d),
+		p.maxNodesSetting(d),
 		d.count("homes", strconv.Itoa(core.DefaultHomes), 1, core.MaxHomes, &p.homes, "The number of homes of each key. Requests go to the first home, and to the next ones when that is at its limit; a hot key gets more. With three, a key that grows or loses its first home always goes to the same next node. Spreading every key over three nodes from the start would cause 2.6 times as many cold starts."),
 		d.toggle("spread", "true", &p.spreads, "Keep the load even when some keys are much larger than others: hot keys get more homes, balancers share the loads of the nodes, and an overloaded node gets a tighter limit; see [Hot keys](guide/keys.md#hot-keys). Switch it off if a key should leave its first home only when that is far above the mean, as with sessions in a server's memory. It has no effect with an `owner`.").storeIn(&p.spread),
-		setting{name: "concurrency", kind: "whole number, 1 to 1000000, or " + off, words: []string{off}, def: off, read: func(v value) {
+		setting{name: "concurrency", kind: "whole number, 1 to 1000000, auto, or " + off, words: []string{off, "auto"}, def: off, read: func(v value) {
 			p.concurrency = v
-			if text, ok := d.text(v); ok && text != off {
+			switch text, ok := d.text(v); {
+			case !ok || text == off:
+			case text == "auto":
+				s.Concurrency = core.AutoConcurrency
+			default:
 				n, _ := d.number(v, text, 1, 1_000_000)
-				s.Concurrency = int32(n)
+				s.Concurrency = core.Concurrency(n)
 			}
-		}, doc: "In a pool that keeps a `cache`: the number of requests that a node of weight 1 serves at once without slowing down, from all balancers together. Below it, no key leaves its home because of load, unless the node reports overload. That saves cold starts and cache misses. Above it, keys spread as usual. Unlike `limits.in_flight`, it never delays or refuses a request. Off by default, because it depends on your nodes; see [Choosing `concurrency`](uses/functions-and-caches.md#choosing-concurrency)."},
+		}, doc: "In a pool that keeps a `cache`: the number of requests that a node of weight 1 serves at once without slowing down, from all balancers together. Below it, no key leaves its home because of load, unless the node reports overload. That saves cold starts and cache misses. Above it, keys spread as usual. Unlike `limits.in_flight`, it never delays or refuses a request. `auto` assumes 8, except for a key whose homes have lately reported a wait or refused a request. Off by default, because it depends on your nodes; see [Choosing `concurrency`](uses/functions-and-caches.md#choosing-concurrency)."},
 		d.durationOrOff("remember", off, time.Second, 24*time.Hour, &s.Remember, "Balance keys when they begin, and then keep them in place: a key that was not seen for this long takes the least busy of its candidates, and stays there while that node is below its limit. This suits conversations with language models; see [Language models](uses/language-models.md#when-a-conversation-moves). With `keeps: conversations` the default is 10m, and with `keeps: sessions` 30m.").storeIn(&p.remember),
 		choice(d, "new_keys", "auto", []string{"auto", "by_load", "by_table"}, []core.NewKeys{core.NewKeysAuto, core.NewKeysByLoad, core.NewKeysByTable}, &s.NewKeys,
 			"With `keeps: sessions`: where a session begins whose key the client has chosen. `by_load`: on the least loaded node, which only Roost's memory then knows. Use it with a single balancer. `by_table`: on the key's home, so that balancers agree without a cluster, and a lost memory loses no such session. `auto`: by load in a cluster, and otherwise by the table. See [Keys that clients choose](uses/sessions.md#keys-that-clients-choose).").storeIn(&p.newKeys),
@@ -203,6 +211,7 @@ func (p *poolReader) read(d *decoder, v value) {
 	p.conf.Health.TLS = s.TLS
 	s.AllowLinkLocal = p.linkLocal
 	p.conf.Health.AllowLinkLocal = p.linkLocal
+	p.checkPlacement(d)
 }
 
 // checkSchemes checks that the schemes of nodes written as URLs match the pool's TLS setting.
@@ -372,6 +381,7 @@ func (p *poolDraft) readPins(d *decoder, v value) {
 		if strings.HasSuffix(key.n.Value, "*") {
 			d.warn(key, CodePattern, "pin each key, or choose a key for the route that these requests share", "this * is compared literally")
 		}
+		p.pinKeys = append(p.pinKeys, key)
 		var pin core.PinIntent
 		var homes int
 		var homesAt value

@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"fmt"
 	"net/netip"
+	"strconv"
 	"sync/atomic"
 	"time"
 )
@@ -341,7 +342,7 @@ type PoolSettings struct {
 	IdleConns      int32         `setting:"limits.idle_connections"` // idle connections kept per node
 	ReplayBody     int32         `setting:"retry.body"`              // bytes of a request body buffered for a retry
 	BufferBody     int32         `setting:"buffer_body,zero=off"`    // size up to which a request body is read before a node is chosen
-	Concurrency    int32         `setting:"concurrency,zero=off"`    // requests that a node of weight 1 serves at once without slowing down; 0 if not stated
+	Concurrency    Concurrency   `setting:"concurrency,zero=off"`
 
 	// Small fields are kept together, because each exchange holds a copy of the settings.
 
@@ -356,6 +357,7 @@ type PoolSettings struct {
 	// KeepsClients keeps an HTTP request whose key is the client's address on one node, whatever the load.
 	KeepsClients bool    `setting:"-"`
 	NewKeys      NewKeys `setting:"new_keys"`
+	MaxNodes     uint8   `setting:"max_nodes,zero=off"` // the most nodes that one key uses; 0 for no limit. See PoolView.LimitsKeys
 
 	TLS      *NodeTLS      `setting:"tls,custom"` // nil for cleartext
 	Moves    MoveSettings  `setting:"moves,custom"`
@@ -365,6 +367,33 @@ type PoolSettings struct {
 	// that long takes its least busy candidate. If it is 0, keys go by the table. For sessions it is
 	// the time after which one is idle.
 	Remember time.Duration `setting:"remember"`
+}
+
+// Concurrency is the number of requests that a node of weight 1 serves at once without slowing down. It is 0 if that
+// is not stated, or AutoConcurrency.
+type Concurrency int32
+
+const (
+	// AutoConcurrency assumes assumedConcurrency, except for a key whose homes report waits or refuse requests.
+	AutoConcurrency Concurrency = -1
+	// assumedConcurrency suits small function servers. A node that is smaller shows that by its waits.
+	assumedConcurrency = 8
+)
+
+// Requests returns the stated or assumed number of requests.
+func (c Concurrency) Requests() int32 {
+	if c == AutoConcurrency {
+		return assumedConcurrency
+	}
+	return int32(c)
+}
+
+// String returns the value of the setting, unless that is off.
+func (c Concurrency) String() string {
+	if c == AutoConcurrency {
+		return "auto"
+	}
+	return strconv.Itoa(int(c))
 }
 
 // NewKeys selects how a pool of sessions places an unknown key that its client may have chosen.

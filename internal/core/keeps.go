@@ -41,6 +41,12 @@ func (p *PoolView) WaitsForNodes() bool {
 	return p.Settings.Keeps != KeepsCache || p.Settings.KeepsClients || p.HasOwners()
 }
 
+// LimitsKeys reports whether each key of p uses at most MaxNodes nodes. An announced service may have that setting and
+// keep no cache.
+func (p *PoolView) LimitsKeys() bool {
+	return p.Settings.MaxNodes > 0 && p.Kind == CachePool && !p.WaitsForNodes()
+}
+
 // CookieTag identifies a node in Roost's own cookie. It has CookieTagBits bits.
 type CookieTag uint64
 

@@ -73,6 +73,12 @@ func noteIgnoredPoolSettings(w *writer, p *core.Pool, indent string) {
 	if t := p.Settings.TLS; t != nil && t.MinVersion > tls.VersionTLS12 {
 		w.note(indent, "pool %s: tls.min_version is not applied", p.ID)
 	}
+	if p.Settings.MaxNodes > 0 {
+		w.note(indent, "pool %s: max_nodes is not applied", p.ID)
+	}
+	if p.Intent.ByName {
+		w.note(indent, "pool %s: placement is not applied; the program places keys by its own hash", p.ID)
+	}
 	if p.Settings.RefuseUnhealthy || p.Settings.Fallback != "" {
 		w.note(indent, "pool %s: fallback is not applied", p.ID)
 	}

@@ -69,6 +69,7 @@ type Changed struct {
 	Pool     core.PoolID `json:"pool"`
 	Epoch    string      `json:"epoch" doc:"version of the pool's table that contains the change"`
 	Preview  *Preview    `json:"preview,omitempty" doc:"result of a dry run: nothing was changed, and the other fields show the current state"`
+	Warning  string      `json:"warning,omitempty" doc:"why the change probably lacks the intended effect, such as a pin that no request can match"`
 }
 
 // Preview describes the effect of a change without applying it.
@@ -86,15 +87,18 @@ type Key struct {
 	Next       []core.NodeID `json:"next" doc:"the nodes that take over when the homes are full or unhealthy"`
 	Epoch      string        `json:"epoch"`
 	Spread     Spread        `json:"spread,omitzero"`
+	Limited    bool          `json:"limited,omitempty" doc:"the pool has max_nodes, so the key uses only its homes, and next only stands in for a home that is out of service"`
+	Warning    string        `json:"warning,omitempty" doc:"why no request can have this key"`
 	Remembered *Remembered   `json:"remembered,omitempty" doc:"only in a pool with remember or sessions; a remembered node that takes requests is also the first of homes"`
 }
 
 // Spread is the number of homes that a key uses at this balancer now.
 type Spread struct {
-	Homes  int    `json:"homes"`
-	Hot    bool   `json:"hot,omitempty" doc:"requests go to the least loaded of these homes, instead of the first one below its limit"`
-	Reason string `json:"reason" enum:"light,in_flight,recent_load,pin,owner,off"`
-	Text   string `json:"text" doc:"the reason in words" example:"the key has many requests in flight"`
+	Homes    int    `json:"homes"`
+	Hot      bool   `json:"hot,omitempty" doc:"requests go to the least loaded of these homes, instead of the first one below its limit"`
+	HeldBack bool   `json:"held_back,omitempty" doc:"the key would use more nodes, but the pool has max_nodes"`
+	Reason   string `json:"reason" enum:"light,in_flight,recent_load,pin,owner,off,max_nodes"`
+	Text     string `json:"text" doc:"the reason in words" example:"the key has many requests in flight"`
 }
 
 // String returns the number of homes and the reason in human-readable form.

@@ -8,6 +8,8 @@ import (
 	"roost/internal/admin/api"
 	"roost/internal/core"
 	"roost/internal/core/mono"
+	"roost/internal/traffic/pick"
+	"roost/internal/traffic/route"
 	"roost/internal/traffic/sticky"
 )
 
@@ -27,13 +29,17 @@ func Key(snap *core.Snapshot, pool core.PoolID, key string) (api.Key, error) {
 		a.Exception = ex.Cause.String()
 	}
 	refs := t.Homes(p.Liveness, hash, nil)
+	now, offset := mono.Read()
 	var hot []core.NodeRef
-	a.Spread, hot = Spread(p, hash)
-	if len(hot) > len(refs) {
+	a.Spread, hot = Spread(p, hash, now)
+	a.Limited = p.LimitsKeys()
+	if a.Limited {
+		refs = pick.NodeSetOf(p, hash, now).Nodes()
+	} else if len(hot) > len(refs) {
 		refs = hot
 	}
+	a.Warning = keyWarning(snap, pool, key)
 	var kept core.NodeRef
-	now, offset := mono.Read()
 	k := &core.Key{Bytes: []byte(key), Hash: hash, Cookie: setsCookie(snap, pool), MayBeNew: clientsChooseKeys(snap, p)}
 	sticky.SetAge(k, offset.UnixNano(now))
 	a.Remembered, kept = remembered(p, k, now)
@@ -54,6 +60,29 @@ func Key(snap *core.Snapshot, pool core.PoolID, key string) (api.Key, error) {
 		}
 	}
 	return a, nil
+}
+
+// keyWarning returns why no request to a pool can have a key, or "".
+func keyWarning(snap *core.Snapshot, pool core.PoolID, key string) string {
+	var routes []*core.Route
+	for i := range snap.Listeners {
+		for _, rt := range snap.Listeners[i].Routes {
+			if rt.Reply != nil {
+				continue
+			}
+			if p := &snap.Pools[rt.Pool]; p.ID == pool || p.Settings.Fallback == pool {
+				routes = append(routes, rt)
+			}
+		}
+	}
+	m, found := route.FindMismatch(routes, key)
+	switch {
+	case !found:
+		return ""
+	case m.Instead != "":
+		return fmt.Sprintf("no request can have the key %q, because %s; did you mean %q?", key, m.Cause, m.Instead)
+	}
+	return fmt.Sprintf("no request can have the key %q, because %s; 'roost explain URL' shows the key of a request", key, m.Cause)
 }
 
 // Table summarizes a pool's table and, if rows is set, includes the homes of every slot. If the

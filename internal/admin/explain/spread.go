@@ -3,12 +3,16 @@ package explain
 import (
 	"roost/internal/admin/api"
 	"roost/internal/core"
+	"roost/internal/core/mono"
 	"roost/internal/traffic/pick"
 )
 
 // Spread returns how many homes a key uses now, and why. For a hot key it also returns those homes.
-func Spread(p *core.PoolView, k core.KeyHash) (api.Spread, []core.NodeRef) {
-	s := pick.SpreadOf(p, k)
+func Spread(p *core.PoolView, k core.KeyHash, now mono.Time) (api.Spread, []core.NodeRef) {
+	if pick.IsHeldBack(p, k, now) {
+		return heldBack(p, k, now)
+	}
+	s := pick.SpreadOf(p, k, now)
 	ex := p.Table.Exception(k)
 	switch {
 	case p.HasOwners():
@@ -25,4 +29,15 @@ func Spread(p *core.PoolView, k core.KeyHash) (api.Spread, []core.NodeRef) {
 		return api.Spread{Homes: len(s.Homes), Hot: true, Reason: "in_flight", Text: "the key has many requests in flight"}, s.Homes
 	}
 	return api.Spread{Homes: len(s.Homes), Hot: true, Reason: "recent_load", Text: "the key's recent load is high"}, s.Homes
+}
+
+// heldBack is like Spread, for a key that would use more nodes without max_nodes.
+func heldBack(p *core.PoolView, k core.KeyHash, now mono.Time) (api.Spread, []core.NodeRef) {
+	set := pick.NodeSetOf(p, k, now)
+	nodes := set.Nodes()
+	if set.IsPinned() {
+		return api.Spread{Homes: len(nodes), HeldBack: true, Reason: "pin", Text: "its pin holds the key back; it would use more nodes"}, nil
+	}
+	isHot := len(pick.SpreadOf(p, k, now).Homes) > 1
+	return api.Spread{Homes: len(nodes), Hot: isHot, HeldBack: true, Reason: "max_nodes", Text: "max_nodes holds the key back; it would use more nodes"}, nodes
 }

@@ -106,6 +106,9 @@ func Catalog() []Description {
 			"At least 3 of a key's requests in the last 10 to 20 s, and at least half, got a 5xx or were abandoned after 1 s or more. " +
 				"Its nodes serve other keys well, or it hangs on several nodes and takes most of the pool's time.",
 			"Check the function or data behind the key. Draining a node would only move the failures."},
+		{"key_held_back", "warn",
+			"The requests of a key wait, because its nodes are at their hard limit. Other nodes have room, but the pool has `max_nodes`.",
+			"If the key should have more nodes, pin it with `--homes`, or raise `max_nodes`."},
 		{"key_dominant", "warn",
 			"In the last 10 s, one key had over half of the requests of a full pool. Its requests go last in the queue, and are refused first.",
 			"Give its route a `rate` by key, or add nodes."},

@@ -103,10 +103,13 @@ func (f *finder) newKeys(p *core.PoolStatus, t *Pool) {
 // minSpreadRequests keeps a pool whose traffic has ended from getting the advice to set concurrency.
 const minSpreadRequests = 20
 
-// busyKeys reports a key that dominates a full pool, and keys that spread in an idle one. Spreading
+// busyKeys reports a key that fills its own nodes or dominates a full pool, and keys that spread in an idle one. Spreading
 // is right for nodes with one worker, so that is never a warning.
 func (f *finder) busyKeys(pool core.PoolID, t *Pool) {
 	switch {
+	case t.HeldBack != "":
+		f.warnf("key_held_back", poolSubject(pool, ""), "Requests of key %s wait in pool %s, because its nodes are at their hard limit, and max_nodes keeps it from the others", t.HeldBack, pool).
+			fix("If the key should have more nodes, run 'roost keys pin%s KEY --homes N', or raise max_nodes.", PoolFlag(f.status, pool))
 	case t.Dominant != "":
 		f.warnf("key_dominant", poolSubject(pool, ""), "Key %s has most of the requests in the full pool %s, so they wait behind the others and are refused first", t.Dominant, pool).
 			fix("Limit the key with a rate by key on its route, or add nodes.")

@@ -45,6 +45,7 @@ type Pool struct {
 	First, Keyless float64 // requests with a new key, and without a key
 
 	Dominant         string // like Key.Shown, the key whose requests go last in the queue; "" if there is none
+	HeldBack         string // like Key.Shown, a key that waits for its own nodes while others have room; "" if there is none
 	SpreadsWhileIdle bool   // a key has several homes in a mostly idle cache that lacks the setting concurrency
 }
 

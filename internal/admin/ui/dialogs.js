@@ -117,7 +117,7 @@ async function explainKey({ key, masked, homes, spread, rate, busy, about: sampl
     const where = await call("GET", `${poolPath()}/keys/where?key=${encodeURIComponent(key)}`), pinned = where.exception === "pin";
     if (!isOpen()) return;
     const placed = pinned ? "by a pin" : where.exception ? "not by its slot: " + where.exception : "by its slot, " + where.slot;
-    openDialog(key, [element("div", { role: "alert" }, facts([...listHomes(where.homes), ["Overflow", where.next.slice(0, 5).join(", ")], ["Placed", placed], uses(where.spread), load]))],
+    openDialog(key, [element("div", { role: "alert" }, facts([...listHomes(where.homes), [where.limited ? "Stand-ins" : "Overflow", where.next.slice(0, 5).join(", ")], ["Placed", placed], uses(where.spread), load]))],
       [pinned && action("Unpin", "u", () => unpin(key)), action("Pin", "p", () => pin(key, where.homes))]);
   } catch (error) {
     if (isOpen()) openDialog(key, [failure(`Failed to look up this key: ${error.message}.`)]);

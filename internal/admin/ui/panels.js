@@ -160,6 +160,11 @@ function createRow(cells, open) {
   return row;
 }
 
+function keyNote({ pinned, spread }) {
+  if (spread?.held_back) return `, held to ${spread.homes} ${spread.homes === 1 ? "node" : "nodes"}`;
+  return pinned ? ", pinned" : spread?.hot ? `, hot: ${spread.homes} homes` : "";
+}
+
 function showKeys() {
   $("noKeys").hidden = view.keys.length > 0;
   $("work").hidden = !view.keys.length;
@@ -167,7 +172,7 @@ function showKeys() {
   setChildren($("keys"), view.keys, key => key.key, () => createRow(3, explainKey), (row, key) => {
     row.classList.toggle("selected", key.key === selected.key?.key);
     setText(row.cells[0].firstChild, key.key);
-    setText(row.cells[1], (key.homes?.[0] ?? "none") + (key.pinned ? ", pinned" : key.spread?.hot ? `, hot: ${key.spread.homes} homes` : ""), "soft");
+    setText(row.cells[1], (key.homes?.[0] ?? "none") + keyNote(key), "soft");
     setText(row.cells[2], tilde(key.about) + number(key.busy * 100) + " %", "soft");
     setText(row.cells[3], tilde(key.about) + number(key.rate));
   });

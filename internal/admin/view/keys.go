@@ -12,6 +12,7 @@ import (
 	"roost/internal/core/choices"
 	"roost/internal/core/mono"
 	"roost/internal/format/human"
+	"roost/internal/traffic/pick"
 	"roost/internal/traffic/warm"
 )
 
@@ -43,8 +44,8 @@ func (s *scene) busyKeys() []api.BusyKey {
 	for i := range keys {
 		k := &s.report.Busiest[i]
 		ex := s.pool.Table.Exception(k.Hash)
-		spread, _ := explain.Spread(s.pool, k.Hash)
-		keys[i] = api.BusyKey{Homes: homes(s.pool, k.Hash), Spread: spread, Pinned: ex != nil && ex.Cause == core.Pin,
+		spread, _ := explain.Spread(s.pool, k.Hash, mono.Of(s.now))
+		keys[i] = api.BusyKey{Homes: homes(s.pool, k.Hash, mono.Of(s.now)), Spread: spread, Pinned: ex != nil && ex.Cause == core.Pin,
 			Rate: roundRate(k.Rate), Busy: significant(k.Busy, 2), About: k.Sampled}
 		if node, ok := sessionNode(s.pool, k.Hash, mono.Of(s.now)); ok && ex == nil && !spread.Hot {
 			keys[i].Homes = []core.NodeID{node}
@@ -88,8 +89,15 @@ func keyName(k *warm.BusyKey, show core.ShowKeys) (name string, masked bool) {
 
 // homes returns the key's homes that accept requests or, if there are none, the successor that
 // takes over.
-func homes(p *core.PoolView, key core.KeyHash) []core.NodeID {
+func homes(p *core.PoolView, key core.KeyHash, now mono.Time) []core.NodeID {
 	ids := []core.NodeID{}
+	if p.LimitsKeys() {
+		nodes := pick.NodeSetOf(p, key, now).Nodes()
+		for _, ref := range nodes[:min(len(nodes), maxHomes)] {
+			ids = append(ids, p.Nodes[ref].ID)
+		}
+		return ids
+	}
 	most := maxHomes
 	if p.HasOwners() {
 		most = 1

@@ -12,6 +12,7 @@ import (
 	"roost/internal/admin/problems"
 	"roost/internal/core"
 	"roost/internal/core/mono"
+	"roost/internal/traffic/pick"
 	"roost/internal/traffic/warm"
 )
 
@@ -38,7 +39,8 @@ func (m *Monitor) Describe(s *core.Status) {
 			meters[pool.ID] = p
 			t.Pools[pool.ID] = problems.Pool{Requests: r.requests(), Failed: r.failed, FailingSince: p.failingSince, FailingNode: p.failingNode(pool),
 				Repeated: r.repeated(), Busy: r.busy, First: r.first, Keyless: r.keyless, Keys: m.failingKeys(pool.ID, show, now),
-				Dominant: m.dominantKey(pool, show, now), SpreadsWhileIdle: p.idle > 0.5 && m.spreadsWithoutConcurrency(pool)}
+				Dominant: m.dominantKey(pool, show, now), SpreadsWhileIdle: p.idle > 0.5 && m.spreadsWithoutConcurrency(pool, now),
+				HeldBack: m.heldBackKey(pool, show, now)}
 		}
 	}
 	unused := &poolMeter{}
@@ -83,14 +85,27 @@ func (m *Monitor) dominantKey(pool *core.PoolView, show core.ShowKeys, now time.
 	return quoteKey(&key, show)
 }
 
+// heldBackKey returns the busiest key that max_nodes holds back while requests wait in the pool's queue, or "".
+func (m *Monitor) heldBackKey(pool *core.PoolView, show core.ShowKeys, now time.Time) string {
+	if !pool.LimitsKeys() || pool.Live.Waiting.Load() == 0 || !pick.HasRoom(pool) {
+		return ""
+	}
+	for _, k := range m.opts.Warm.Busiest(pool.ID) {
+		if pick.IsHeldBack(pool, k.Hash, mono.Of(now)) {
+			return quoteKey(&k, show)
+		}
+	}
+	return ""
+}
+
 // spreadsWithoutConcurrency reports whether a busy key has several homes, which the setting
 // concurrency could prevent.
-func (m *Monitor) spreadsWithoutConcurrency(pool *core.PoolView) bool {
-	if s := &pool.Settings; s.Keeps != core.KeepsCache || s.Concurrency > 0 || s.MaxInFlight == 1 || s.KeepsClients || s.Remember > 0 {
+func (m *Monitor) spreadsWithoutConcurrency(pool *core.PoolView, now time.Time) bool {
+	if s := &pool.Settings; s.Keeps != core.KeepsCache || s.Concurrency != 0 || s.MaxInFlight == 1 || s.KeepsClients || s.Remember > 0 {
 		return false
 	}
 	return slices.ContainsFunc(m.opts.Warm.Busiest(pool.ID), func(k warm.BusyKey) bool {
-		spread, _ := explain.Spread(pool, k.Hash)
+		spread, _ := explain.Spread(pool, k.Hash, mono.Of(now))
 		return spread.Hot
 	})
 }

@@ -138,6 +138,7 @@ func (s *scene) serviceFacts(status *core.ServiceStatus) []api.Fact {
 		{Name: "Stays awake", Text: status.KeptUpBy},
 		{Name: "Address", Text: status.Address},
 		{Name: "Relayed", Text: status.Relayed},
+		{Name: "Instances", Text: status.InstanceLimit},
 		{Name: "So far", Text: human.Count(status.Starts, "start") + ", " + human.Count(status.Wakes, "wake-up")},
 		{Name: "Uses", Text: uses},
 	}, func(f api.Fact) bool { return f.Text == "" })

@@ -10,6 +10,10 @@ func homes(k api.BusyKey, n int) line {
 	switch {
 	case len(k.Homes) == 0:
 		return bad.of("no node")
+	case k.Spread.HeldBack && n == 1:
+		return accent.of("held to " + human.Thousands(k.Spread.Homes))
+	case k.Spread.HeldBack:
+		return join(plain.of(string(k.Homes[0])), accent.of(" held to "+human.Count(k.Spread.Homes, "node")))
 	case k.Pinned:
 		return join(plain.of(names(k.Homes[:min(n, len(k.Homes))], ", ")), accent.of(" pinned"))
 	case k.Spread.Hot && n == 1:

@@ -27,5 +27,5 @@ func (s *search) hasRoomToAdopt(ref core.NodeRef) bool {
 		return s.belowLimit(ref)
 	}
 	// A session cannot leave a busy node later, so the tight limit applies.
-	return s.welcomes(ref) && load(s.pool, ref, 1, s.now) < limitsOf(s.pool, s.total).tight/core.WeightOne
+	return s.welcomes(ref) && load(s.pool, ref, 1, s.now) < limitsOf(s.pool, s.total, s.concurrency()).tight/core.WeightOne
 }

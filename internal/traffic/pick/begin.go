@@ -93,7 +93,9 @@ func (s *search) countRequest(a *core.Attempt) {
 	if p.Settings.Moves.WhenIdle {
 		p.Live.NoteUse(s.hash)
 	}
-	if s.followsSlot && !s.key.Stays && p.Spreads() {
+	// With max_nodes, the queue needs the load of pinned keys too, because they wait there for their own nodes.
+	isCounted := s.followsSlot || p.LimitsKeys()
+	if isCounted && !s.key.Stays && p.Spreads() {
 		a.KeyCounter, s.keyLoad = p.Live.Keys.Add(keyload.Tag(s.hash))
 		s.confined = isConfined(p, s.hash, s.keyLoad)
 	}

@@ -10,8 +10,9 @@ import (
 //  2. If this balancer's own network seems to fail, the request takes a node that a peer reaches. Sessions and
 //     rooms keep their nodes.
 //  3. A request without a key takes the least busy of a few nodes (least_busy.go).
-//  4. In a pool without owners, some keys have rules of their own, such as pinned and hot keys (special_keys.go).
-//  5. The kind of the pool decides.
+//  4. In a cache with max_nodes, every key stays within its set of nodes (max_nodes.go).
+//  5. In a pool without owners, some keys have rules of their own, such as pinned and hot keys (special_keys.go).
+//  6. The kind of the pool decides.
 
 // choose returns the node for the attempt, or a refusal. It claims nothing, and may be repeated.
 func (s *search) choose(conv *conversation) choice {
@@ -29,6 +30,9 @@ func (s *search) choose(conv *conversation) choice {
 	}
 	if s.key == nil {
 		return s.chooseWithoutKey()
+	}
+	if p.LimitsKeys() {
+		return chooseWithinMaxNodes(s)
 	}
 	if !p.HasOwners() {
 		if c, ok := s.chooseForSpecialKey(conv); ok {

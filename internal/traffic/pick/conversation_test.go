@@ -137,7 +137,7 @@ func TestSideRequestDoesNotMakeAConversationHot(t *testing.T) {
 	turn(t, p, k, o[3], core.WhyRemembered) // while the title request is still running
 	pick.Release(&title)
 	turn(t, p, k, o[3], core.WhyRemembered)
-	if s := pick.SpreadOf(p, k.Hash); s.Homes != nil {
+	if s := pick.SpreadOf(p, k.Hash, now); s.Homes != nil {
 		t.Errorf("SpreadOf shows the homes %v, want none", s.Homes)
 	}
 }

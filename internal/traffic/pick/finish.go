@@ -57,6 +57,9 @@ func (r *Request) endAttempt(f *retry.Facts, now mono.Time) (core.Step, retry.Re
 	if f.Outcome.Busy {
 		f.Others = otherNodes(f.Pool, f.Attempt.Key, &r.History, now)
 	}
+	if f.Outcome.Fault == core.FaultReset && isLimited(f.Pool, f.Attempt.Key) {
+		f.IsLastNode = othersInSet(f.Pool, f.Attempt.Key, &r.History, now) == retry.NoOthers
+	}
 	step, reason := r.History.Next(f)
 	if reason == retry.OwnNodeSilent {
 		r.own = foundSilent
@@ -74,11 +77,16 @@ func otherNodes(p *core.PoolView, k core.KeyHash, h *retry.History, now mono.Tim
 		return retry.NoOthers
 	case h.NodesTried() >= int(p.Table.Policy.Homes) && isFailing(p, k):
 		return retry.NoOthers // it must not spread past its homes
+	case isLimited(p, k):
+		return othersInSet(p, k, h, now)
 	case anotherAccepts(p, h, now):
 		return retry.OthersAccept
 	}
 	return retry.OthersRefuse
 }
+
+// isLimited reports whether an attempt must stay within a NodeSet. k is 0 if its request has no key.
+func isLimited(p *core.PoolView, k core.KeyHash) bool { return p.LimitsKeys() && k != 0 }
 
 // isFailing reports whether a key is confined for its errors.
 func isFailing(p *core.PoolView, k core.KeyHash) bool {

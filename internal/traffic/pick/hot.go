@@ -3,6 +3,7 @@ package pick
 import (
 	"roost/internal/core"
 	"roost/internal/core/keyload"
+	"roost/internal/core/mono"
 )
 
 // draws is the number of a hot key's homes that are compared per request. Each draw uses 16 random
@@ -34,10 +35,15 @@ func spreadingLoad(p *core.PoolView, key keyload.Load) keyload.Load {
 }
 
 // SpreadOf returns the spread of a key, for display to operators.
-func SpreadOf(p *core.PoolView, k core.KeyHash) (s Spread) {
+func SpreadOf(p *core.PoolView, k core.KeyHash, now mono.Time) (s Spread) {
 	key := loadOf(p, k)
 	if homes := hotHomes(p, nextLoad(p), key, isConfined(p, k, key)); homes > 1 && p.Spreads() && p.Table.Exception(k) == nil {
 		s.Burst = homes > key.Homes
+		if p.LimitsKeys() {
+			nodes := NodeSetOf(p, k, now).Nodes()
+			s.Homes = nodes[:min(homes, len(nodes))]
+			return s
+		}
 		o := orderOf(p.Table, k)
 		for i := range o.span(p, homes) {
 			if ref := o.at(i); p.Nodes[ref].TakesKeys {
@@ -70,7 +76,7 @@ func (s *search) chooseHot(homes int) (_ choice, ok bool) {
 	o := orderOf(s.pool.Table, s.hash)
 	span := o.span(p, homes)
 	others := othersWeight(s.total)
-	if concurrency := float64(p.Settings.Concurrency) / core.WeightOne; concurrency > 0 {
+	if concurrency := float64(s.concurrency()) / core.WeightOne; concurrency > 0 {
 		for _, ref := range o.row[:min(span, core.RowLen)] {
 			if s.available(ref) && s.wants(ref) && load(p, ref, 1, s.now) < concurrency {
 				return choice{node: ref, why: core.WhyHot}, true

@@ -62,7 +62,7 @@ func TestHotKeyGetsAHomeForEachFourRequests(t *testing.T) {
 	o := order(p, k)
 	for i := range 28 {
 		homes := 1 + i/4
-		if s := pick.SpreadOf(p, p.Table.Hash.Sum(k.Bytes)); homes > 1 && (!slices.Equal(s.Homes, o[:homes]) || !s.Burst) {
+		if s := pick.SpreadOf(p, p.Table.Hash.Sum(k.Bytes), now); homes > 1 && (!slices.Equal(s.Homes, o[:homes]) || !s.Burst) {
 			t.Fatalf("SpreadOf with %d in flight = %+v, want homes %v and Burst", i, s, o[:homes])
 		}
 		if a := open(t, p, k, 1)[0]; !slices.Contains(o[:homes], a.Node) || (a.Why == core.WhyHot) != (homes > 1) {
@@ -97,7 +97,7 @@ func TestHomesOfAHotKeyAreDistinctAndGrowAtTheEnd(t *testing.T) {
 				if a := open(t, p, k, 1)[0]; a.Why == core.WhyHot && !slices.Contains(before, a.Node) {
 					t.Fatalf("%d nodes, %d dead: Begin chose node %d for a hot key, want one of its homes %v", nodes, dead, a.Node, before)
 				}
-				homes := pick.SpreadOf(p, k.Hash).Homes
+				homes := pick.SpreadOf(p, k.Hash, now).Homes
 				distinct := slices.Compact(slices.Sorted(slices.Values(homes)))
 				if len(distinct) != len(homes) || !slices.Equal(homes[:len(before)], before) || slices.ContainsFunc(homes, p.Liveness.IsDead) {
 					t.Fatalf("%d nodes, %d dead: homes = %v, want distinct live nodes that start with the previous homes %v", nodes, dead, homes, before)
@@ -130,7 +130,7 @@ func TestPinsOwnersAndNoSpreadKeepAKeyOnOneNode(t *testing.T) {
 	for name, p := range map[string]*core.PoolView{"pin": pinned, "owner": pool(t, owned, 1, 1), "off": off} {
 		attempts := open(t, p, k, 12)
 		control(p)(60)
-		if got := nodesOf(append(attempts, open(t, p, k, 12)...)); len(got) != 1 || pick.SpreadOf(p, k.Hash).Homes != nil {
+		if got := nodesOf(append(attempts, open(t, p, k, 12)...)); len(got) != 1 || pick.SpreadOf(p, k.Hash, now).Homes != nil {
 			t.Errorf("%s: requests by node = %v, want a single node and no hot homes", name, got)
 		}
 	}
@@ -149,7 +149,7 @@ func TestRecentLoadKeepsHomesBetweenBursts(t *testing.T) {
 	for i := range attempts {
 		pick.Release(&attempts[i])
 	}
-	if s := pick.SpreadOf(p, k.Hash); len(s.Homes) < 2 || s.Burst {
+	if s := pick.SpreadOf(p, k.Hash, now); len(s.Homes) < 2 || s.Burst {
 		t.Errorf("SpreadOf after a minute with three requests = %+v, want at least 2 homes and no Burst", s)
 	}
 	if got := nodesOf(open(t, p, k, 3)); len(got) != 3 || got[o[0]]+got[o[1]] == 0 {

@@ -22,7 +22,7 @@ import (
 // deliberately loose, so that random peaks do not send small keys away from their caches. At a node
 // that has been overloaded for several seconds, a key with concurrent requests has 1.25*a and a + sqrt(a).
 func Limit(p *core.PoolView, n *core.NodeView, k core.KeyHash, now mono.Time) int64 {
-	return limitsOf(p, nextLoad(p)).of(n, loadOf(p, k).Concurrent(), now)
+	return limitsOf(p, nextLoad(p), concurrencyFor(p, k, now)).of(n, loadOf(p, k).Concurrent(), now)
 }
 
 // poolLoad is the number of requests in flight in a pool.
@@ -39,12 +39,12 @@ func nextLoad(p *core.PoolView) poolLoad {
 // limits holds the unrounded limits for a node with weight 1 and no pressure.
 type limits struct{ loose, tight float64 }
 
-func limitsOf(p *core.PoolView, total poolLoad) limits {
+func limitsOf(p *core.PoolView, total poolLoad, concurrency int32) limits {
 	if p.EffectiveWeight == 0 {
 		return limits{}
 	}
 	a := float64(total.own*1000+total.elsewhere) / float64(p.EffectiveWeight)
-	floor := float64(max(p.Table.Policy.WalkFloor, uint32(p.Settings.Concurrency)))
+	floor := float64(max(p.Table.Policy.WalkFloor, uint32(concurrency)))
 	root := math.Sqrt(a)
 	return limits{max(floor, 1.5*a, a+5*root), max(floor, 1.25*a, a+root)}
 }
@@ -69,7 +69,7 @@ func (s *search) belowLimit(ref core.NodeRef) bool {
 	if n.Live.Pressure(s.now) == 0 && in < int64(s.pool.Table.Policy.WalkFloor)*int64(n.EffectiveWeight) {
 		return true
 	}
-	return in < limitsOf(s.pool, s.total).of(n, s.keyLoad.Concurrent(), s.now)*1000
+	return in < limitsOf(s.pool, s.total, s.concurrency()).of(n, s.keyLoad.Concurrent(), s.now)*1000
 }
 
 // full reports whether a node is at its hard limit, or its free slots belong to queued requests.

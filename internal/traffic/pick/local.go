@@ -29,7 +29,7 @@ func (s *search) homeInstance(hot bool) core.NodeRef {
 	}
 	// The limit is relative to the mean of all nodes, so count the others as if they were equally busy.
 	total := poolLoad{own: s.total.own * int64(p.ActiveNodes) / preferred}
-	if n := &p.Nodes[home]; n.Live.InFlight.Load() >= limitsOf(p, total).of(n, false, s.now) {
+	if n := &p.Nodes[home]; n.Live.InFlight.Load() >= limitsOf(p, total, s.concurrency()).of(n, false, s.now) {
 		return core.NoNode
 	}
 	return home

@@ -304,7 +304,7 @@ func TestPinnedOrUnspreadKeyHasNoSpread(t *testing.T) {
 		k := key("hot")
 		open(t, p, k, 12)
 		change(p, k)
-		if got := pick.SpreadOf(p, k.Hash).Homes; got != nil {
+		if got := pick.SpreadOf(p, k.Hash, now).Homes; got != nil {
 			t.Errorf("%s: homes = %v, want none", name, got)
 		}
 	}
@@ -316,7 +316,7 @@ func TestHotKeyReplacesADeadHomeWithTheNextNode(t *testing.T) {
 	o := order(p, k)
 	kill(p, o[1])
 	open(t, p, k, 8)
-	if got, want := pick.SpreadOf(p, k.Hash).Homes, []core.NodeRef{o[0], o[2], o[3]}; !slices.Equal(got, want) {
+	if got, want := pick.SpreadOf(p, k.Hash, now).Homes, []core.NodeRef{o[0], o[2], o[3]}; !slices.Equal(got, want) {
 		t.Errorf("homes = %v, want %v", got, want)
 	}
 }

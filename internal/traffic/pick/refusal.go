@@ -42,14 +42,15 @@ func (r refusals) age(now mono.Time) time.Duration {
 // anotherAccepts reports whether a node that a request has not tried refuses no requests.
 func anotherAccepts(p *core.PoolView, h *retry.History, now mono.Time) bool {
 	for i := range p.Nodes {
-		r := refusalsOf(p.Nodes[i].Live)
-		accepts := !r.count(now) && r.age(now) >= acceptsAfter
-		if p.Nodes[i].TakesKeys && accepts && !h.Tried(core.NodeRef(i)) {
+		if p.Nodes[i].TakesKeys && refusalsOf(p.Nodes[i].Live).accepts(now) && !h.Tried(core.NodeRef(i)) {
 			return true
 		}
 	}
 	return false
 }
+
+// accepts reports whether the node has refused no request lately.
+func (r refusals) accepts(now mono.Time) bool { return !r.count(now) && r.age(now) >= acceptsAfter }
 
 // count reports whether the refusals count as load.
 func (r refusals) count(now mono.Time) bool { return r.weight() >= refusing && r.left(now) > 0 }

@@ -122,3 +122,38 @@ func TestNewestRequestGoesFirstWhileClientsGiveUpAtTheNodes(t *testing.T) {
 		t.Errorf("with %d millionths wasted, the nodes have %v, want /a4 and not /a3", p.Live.Wasted.Load(), got)
 	}
 }
+
+// limitedCaches is like fullCaches, with max_nodes: 1.
+func limitedCaches(t *testing.T, slots int) (*testLoop, *core.PoolView) {
+	s, p := fullCaches(t, slots, 0)
+	p.Settings.MaxNodes = 1
+	return s, p
+}
+
+func TestKeyAtMaxNodesWaitsForItsOwnNodeAndDelaysNoOther(t *testing.T) {
+	s, _ := limitedCaches(t, 1)
+	s.getAll("/a1", "/a2", "/a3", "/b1", "/b2")
+	wantAtNodes(t, "when the second cache is free", s.respondTo("/b1"), "/a1", "/b2")
+	s.kernel.now = s.kernel.now.Add(4 * time.Second)
+	wantAtNodes(t, "long after, beside an idle cache", s.respondTo("/b2"), "/a1")
+	wantAtNodes(t, "when its own cache is free", s.respondTo("/a1"), "/a2")
+}
+
+func TestKeyThatFillsItsOwnNodesGoesLastAndIsRefusedFirst(t *testing.T) {
+	s, p := limitedCaches(t, 2)
+	s.getAll("/b1", "/b2") // so that the flood has only half of the pool's requests
+	flood := s.getAll(slices.Repeat([]string{"/big"}, 10)...)
+	s.getAll("/small")
+	if got := string(flood[9].out); !strings.Contains(got, "pool_full") || p.Live.Waiting.Load() != 8 {
+		t.Fatalf("the newest request of the flood got %q, and %d wait; want it refused, and 8", got, p.Live.Waiting.Load())
+	}
+	wantAtNodes(t, "when a slot is free", s.respondTo("/big"), "/b1", "/b2", "/big", "/small")
+}
+
+func TestWaitingKeyTakesTheStandInOfItsNode(t *testing.T) {
+	s, p := limitedCaches(t, 1)
+	s.getAll("/a1", "/a2")
+	p.Nodes[0].Live.BackoffUntil.Store(math.MaxInt64)
+	s.kernel.now = s.kernel.now.Add(queueCheckEvery)
+	wantAtNodes(t, "after its node has failed", s.respondTo(""), "/a1", "/a2")
+}

@@ -29,6 +29,7 @@ type Facts struct {
 	PeerRefused bool   // a node has refused the peer that relayed the request
 	Excused     bool   // the client has caused the failure, which therefore says nothing about the node
 	Others      Others // needed only after a busy response
+	IsLastNode  bool   // max_nodes leaves the request no untried node; needed only after a broken connection
 }
 
 // Others describes the nodes that a request may use, and has not tried.
@@ -176,7 +177,7 @@ func (h *History) afterBrokenConnection(f *Facts) Reason {
 		h.Allow(node)
 		return StaleConnection
 	}
-	if f.Session {
+	if f.Session || f.IsLastNode {
 		h.Allow(node) // at most one of its workers has crashed, or else the next connect fails
 	}
 	return h.useTryAndBudget(f, ConnectionBroke)

@@ -1,0 +1,92 @@
+package config
+
+import (
+	"fmt"
+
+	"roost/internal/core"
+	"roost/internal/traffic/route"
+)
+
+// placementValues holds the settings that decide which nodes a key may have.
+type placementValues struct {
+	placement, maxNodes value
+}
+
+func (p *poolDraft) placementSetting(d *decoder) setting {
+	return choice(d, "placement", "balanced", []string{"balanced", "by_name"}, []bool{false, true}, &p.conf.Intent.ByName,
+		"How the table gives each key its order of nodes. `balanced` evens out the nodes' shares, and lets a replacement inherit the keys of the node that it replaces. The table then depends on the pool's history, so several balancers must form a cluster. With `by_name`, it depends only on the names and weights of the nodes, so balancers agree without a cluster or any state. Changing this setting moves nearly all keys once, sessions too. See [Placing by name](guide/keys.md#placing-by-name).").storeIn(&p.placement)
+}
+
+func (p *poolDraft) maxNodesSetting(d *decoder) setting {
+	return setting{name: "max_nodes", kind: fmt.Sprintf("whole number, 1 to %d, or %s", maxPinHomes, off), words: []string{off}, def: off, read: func(v value) {
+		p.maxNodes = v
+		switch text, ok := d.text(v); {
+		case !ok || text == off:
+		case text == "0":
+			d.fail(v, CodeRange, "write "+off+" for no limit", "a key needs at least one node")
+		default:
+			n, _ := d.number(v, text, 1, maxPinHomes)
+			p.conf.Settings.MaxNodes = uint8(n)
+		}
+	}, doc: "In a pool that keeps a `cache`: the most nodes that one key uses, however hot it is. Only a node that is out of service gets a stand-in. At the `limits.in_flight` of these nodes, the key's requests wait in the queue. A pin replaces the limit with its own number of nodes. Off by default, so that a hot key gets as many nodes as it needs; see [A fixed set of nodes](guide/keys.md#a-fixed-set-of-nodes)."}
+}
+
+func (p *poolDraft) checkPlacement(d *decoder) {
+	if p.conf.Intent.ByName && p.conf.Settings.Moves.Rate > 0 {
+		d.fail(p.placement, CodeConflict, "leave placement out, or write moves: off",
+			"this pool moves its rooms in steps, by tables that depend on their history, so it cannot place by name")
+	}
+}
+
+// checkMaxNodes must be called once it is known what the pool keeps.
+func (p *poolDraft) checkMaxNodes(d *decoder) {
+	s := &p.conf.Settings
+	refuse := func(fix, cause string) {
+		d.fail(p.maxNodes, CodeConflict, fix, "max_nodes applies only to a pool of nodes that keeps a cache, but %s", cause)
+	}
+	switch {
+	case s.MaxNodes == 0:
+	case p.conf.Service != "":
+		refuse("leave it out; the service's instances limits their number", "this pool has the instances of a service")
+	case p.conf.Intent.Policy.Owner != core.Shared:
+		refuse("leave it out", "each key of this pool has one owner")
+	case s.Keeps != core.KeepsCache && !p.keeps.written():
+		refuse("leave it out, or write keeps: cache", fmt.Sprintf("the key of this pool implies keeps: %v", s.Keeps))
+	case s.Keeps != core.KeepsCache:
+		refuse("leave it out", fmt.Sprintf("this pool keeps %v", s.Keeps))
+	case s.Remember > 0:
+		refuse("leave one of them out", "with remember, a key may begin on any of its candidates")
+	case s.KeepsClients:
+		refuse("leave it out, or write keeps: cache", "with the key client_ip, each client already stays on one node")
+	}
+}
+
+// checkPins warns about each pin that no request can match.
+func (d *decoder) checkPins(f *configDraft) {
+	routesTo := map[core.PoolID][]*core.Route{}
+	for _, r := range f.routes {
+		if r.answer == "" {
+			routesTo[r.rt.PoolID] = append(routesTo[r.rt.PoolID], &r.rt)
+		}
+	}
+	asFallback := map[core.PoolID][]*core.Route{}
+	for _, p := range f.pools {
+		if fallback := p.conf.Settings.Fallback; fallback != "" {
+			asFallback[fallback] = append(asFallback[fallback], routesTo[p.conf.ID]...)
+		}
+	}
+	for _, p := range f.pools {
+		routes := append(asFallback[p.conf.ID], routesTo[p.conf.ID]...)
+		for _, key := range p.pinKeys {
+			m, found := route.FindMismatch(routes, key.n.Value)
+			if !found {
+				continue
+			}
+			fix := "'roost explain URL' shows the key of a request"
+			if m.Instead != "" {
+				fix = "write " + quoted(m.Instead)
+			}
+			d.warn(key, CodePattern, fix, "no request can match this pin, because %s", m.Cause)
+		}
+	}
+}
