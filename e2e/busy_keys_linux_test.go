@@ -3,6 +3,7 @@ package e2e
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -34,6 +35,10 @@ func overlapOnIdleNodes(t *testing.T) *balancer {
 // has made misses look slow.
 func floodPool(t *testing.T) *balancer {
 	return callSlowPool(t, 2, "limits: { in_flight: 4 }", strings.Fields(strings.Repeat("/flood ", 100)+"/a /b")...)
+}
+
+func floodLimitedPool(t *testing.T) *balancer {
+	return callSlowPool(t, 2, "max_nodes: 1, limits: { in_flight: 4 }", slices.Repeat([]string{"/flood"}, 20)...)
 }
 
 // sendUniqueKeys keeps sending requests of which most have a new key, some none, and a few the same.

@@ -25,18 +25,18 @@ var (
 // fnFront is the URL of the balancer on the host of an fnSite.
 const fnFront = "http://127.0.0.1:8080"
 
-// fnSite is four real Fn servers that share a database and a Docker engine. Each server uses only
+// fnSite is several real Fn servers that share a database and a Docker engine. Each server uses only
 // the containers that it has started.
 type fnSite struct {
 	*dockerEngine
 	client *http.Client
 	nodes  []string // addresses
 	app    string   // the ID of the application "shop"
-	events *child   // prints a line for each container start
+	events *child   // prints a line for each container start, with the address of its server
 }
 
-// newFnSite starts the servers with extra environment variables.
-func newFnSite(b *testing.B, env ...string) *fnSite {
+// newFnSite starts the given number of servers, with extra environment variables.
+func newFnSite(b *testing.B, servers int, env ...string) *fnSite {
 	if *fnServer == "" {
 		b.Skip("SKIP: -fnserver is not set")
 	}
@@ -46,13 +46,13 @@ func newFnSite(b *testing.B, env ...string) *fnSite {
 	s.client = &http.Client{Transport: &http.Transport{DialContext: s.dial}, Timeout: 2 * time.Minute}
 	b.Cleanup(s.client.CloseIdleConnections)
 	s.importImage(b, "function:1", map[string]string{"function": function}, `ENTRYPOINT ["/function"]`)
-	s.events = start(b, s.command("docker", "events", "--since=1", "--filter=event=start", "--format={{.Actor.ID}}"))
-	for port := 9001; port <= 9004; port++ {
+	s.events = start(b, s.command("docker", "events", "--since=1", "--filter=event=start", `--format={{index .Actor.Attributes "fn-agent-classifier"}}`))
+	for port := 9001; port < 9001+servers; port++ {
+		address := fmt.Sprint("127.0.0.1:", port)
 		cmd := s.command(*fnServer)
 		cmd.Env = slices.Concat(cmd.Env, env, []string{fmt.Sprint("FN_PORT=", port), "FN_DB_URL=sqlite3://" + s.dir + "/data/fn.db",
-			"FN_IOFS_PATH=/run", "FN_IOFS_DOCKER_PATH=/run", "FN_DOCKER_NETWORKS=none", "FN_LOG_LEVEL=warn"})
+			"FN_IOFS_PATH=/run", "FN_IOFS_DOCKER_PATH=/run", "FN_DOCKER_NETWORKS=none", "FN_LOG_LEVEL=warn", "FN_CONTAINER_LABEL_TAG=" + address})
 		start(b, cmd)
-		address := fmt.Sprint("127.0.0.1:", port)
 		s.nodes = append(s.nodes, address)
 		s.awaitServer(b, "http://"+address)
 	}
@@ -107,7 +107,13 @@ func (s *fnSite) starts() int {
 
 // startRoost serves the manual's recipe, with its nodes replaced and without the omitted settings.
 func (s *fnSite) startRoost(b *testing.B, omitted ...string) {
-	_, recipe, _ := strings.Cut(readText(b, "../docs/uses/functions-and-caches.md"), "```yaml\n")
+	s.startRecipe(b, "# Functions and caches", omitted...)
+}
+
+// startRecipe is like startRoost, for the first file below a heading.
+func (s *fnSite) startRecipe(b *testing.B, heading string, omitted ...string) {
+	_, section, _ := strings.Cut(readText(b, "../docs/uses/functions-and-caches.md"), heading+"\n")
+	_, recipe, _ := strings.Cut(section, "```yaml\n")
 	recipe, _, _ = strings.Cut(recipe, "```")
 	recipe = regexp.MustCompile(`nodes: \[.*\]`).ReplaceAllString(recipe, "nodes: [ "+strings.Join(s.nodes, ", ")+" ]")
 	for _, setting := range omitted {
@@ -157,7 +163,7 @@ func countFnStarts(b *testing.B, startBalancer func(*fnSite, *testing.B)) int {
 		work      = "500ms"
 		inFlight  = 8 // Fn starts a container for each waiting call, so without a limit a slow machine never catches up
 	)
-	s := newFnSite(b, "FN_FREEZE_IDLE_MSECS=-1") // pausing idle containers only costs CPU here
+	s := newFnSite(b, 4, "FN_FREEZE_IDLE_MSECS=-1") // pausing idle containers only costs CPU here
 	startBalancer(s, b)
 	var urls []string
 	for k := 1; k <= functions; k++ {
@@ -195,10 +201,11 @@ func countFnStarts(b *testing.B, startBalancer func(*fnSite, *testing.B)) int {
 func BenchmarkFnRecipe(b *testing.B) {
 	b.Run("calls", checkFnCalls)
 	b.Run("refusal", checkFnRefusal)
+	b.Run("fixed-set", checkFnFixedSet)
 }
 
 func checkFnCalls(b *testing.B) {
-	s := newFnSite(b)
+	s := newFnSite(b, 4)
 	s.startRoost(b)
 	invoke := "/invoke/" + s.addFunction(b, "orders", "/v1/orders")
 	s.addFunction(b, "root", "/")
@@ -220,7 +227,7 @@ func checkFnCalls(b *testing.B) {
 
 // checkFnRefusal uses servers that have memory for one container, and refuse calls while it is busy.
 func checkFnRefusal(b *testing.B) {
-	s := newFnSite(b, "FN_ENABLE_NB_RESOURCE_TRACKER=true", "FN_MAX_TOTAL_MEMORY_BYTES=200000000")
+	s := newFnSite(b, 4, "FN_ENABLE_NB_RESOURCE_TRACKER=true", "FN_MAX_TOTAL_MEMORY_BYTES=200000000")
 	s.startRoost(b)
 	invoke := "/invoke/" + s.addFunction(b, "orders", "/orders")
 	resp, _, err := do(s.client, http.MethodGet, fnFront+invoke, nil) // Fn rejects a GET, and starts no container
@@ -237,4 +244,27 @@ func checkFnRefusal(b *testing.B) {
 	if node, _ := s.post(b, fnFront+invoke, "", http.StatusOK); node == home {
 		b.Errorf("POST %s ended at the full node %s, want another", invoke, node)
 	}
+}
+
+// checkFnFixedSet calls one function 64 times at once, and counts the servers that start a container for it.
+func checkFnFixedSet(b *testing.B) {
+	s := newFnSite(b, 8, "FN_FREEZE_IDLE_MSECS=-1")
+	s.startRecipe(b, "## A fixed set of servers")
+	invoke := "/invoke/" + s.addFunction(b, "orders", "/orders")
+	var clients sync.WaitGroup
+	for range 64 {
+		clients.Go(func() {
+			for range 5 {
+				s.post(b, fnFront+invoke, "1s", http.StatusOK)
+			}
+		})
+	}
+	clients.Wait()
+	starts, _, _ := s.events.stdout.from(0)
+	servers := slices.Compact(slices.Sorted(slices.Values(starts)))
+	if len(servers) != 3 {
+		b.Errorf("the servers %v started containers, want three", servers)
+	}
+	b.ReportMetric(float64(len(starts)), "starts")
+	b.ReportMetric(float64(len(servers)), "servers")
 }

@@ -71,6 +71,9 @@ func problemScenarios() map[string]problemScenario {
 		"flood": {floodPool, []wantedProblem{
 			{"key_dominant", "warn", "pool fn", `Key "/flood" has most of the requests in the full pool fn, so they wait behind the others and are refused first.`},
 		}},
+		"held back": {floodLimitedPool, []wantedProblem{
+			{"key_held_back", "warn", "pool fn", `Requests of key "/flood" wait in pool fn, because its nodes are at their hard limit, and max_nodes keeps it from the others.`},
+		}},
 		"suspect": {halfBreakNode, []wantedProblem{
 			{"node_suspect", "warn", "pool fn n1", "Node n1 in pool fn is suspect: ...."},
 		}},

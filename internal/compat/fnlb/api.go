@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -69,6 +70,11 @@ func (l *LB) change(w http.ResponseWriter, r *http.Request, do func(context.Cont
 	}
 	if err != nil {
 		writeMessage(w, http.StatusBadRequest, err.Error())
+		return
+	}
+	// fnlb stores the empty name, and lists it as offline for good. A DELETE may still remove such a row.
+	if r.Method == http.MethodPut && strings.TrimSpace(body.Node) == "" {
+		writeMessage(w, http.StatusBadRequest, `the body names no node; send {"node":"HOST:PORT"}`)
 		return
 	}
 	ctx, cancel := context.WithTimeout(r.Context(), tableTimeout)

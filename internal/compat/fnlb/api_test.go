@@ -50,7 +50,6 @@ func TestAPIResponsesMatchFnlbByteForByte(t *testing.T) {
 		{"add", "PUT", "/1/lb/nodes", `{"node":"127.0.0.1:1"}`, 200, plain, `{"msg":"node added"}` + "\n"},
 		{"add again", "PUT", "/1/lb/nodes", `{"node":"127.0.0.1:21001"}`, 200, plain, `{"msg":"node added"}` + "\n"},
 		{"case-insensitive field", "PUT", "/1/lb/nodes", `{"Node":"127.0.0.1:1"}`, 200, plain, `{"msg":"node added"}` + "\n"},
-		{"add empty address", "PUT", "/1/lb/nodes", `{"node":""}`, 200, plain, `{"msg":"node added"}` + "\n"},
 		{"delete", "DELETE", "/1/lb/nodes", `{"node":"127.0.0.1:21001"}`, 200, plain, `{"msg":"node deleted"}` + "\n"},
 		{"delete unknown", "DELETE", "/1/lb/nodes", `{"node":"127.0.0.1:7"}`, 200, plain, `{"msg":"node deleted"}` + "\n"},
 		{"bad JSON", "PUT", "/1/lb/nodes", `nope`, 400, plain, `{"msg":"invalid character 'o' in literal null (expecting 'u')"}` + "\n"},
@@ -79,6 +78,24 @@ func TestAPIResponsesMatchFnlbByteForByte(t *testing.T) {
 	}
 }
 
+func TestEmptyNodeIsRefusedButCanBeDeleted(t *testing.T) {
+	lb := new(balancer).lb(t)
+	for _, request := range []string{`{}`, `null`, `{"node":""}`, `{"node":" "}`, `{"address":"a:1"}`} {
+		status, _, body := doRequest(t, lb.Handler(), "PUT", "/1/lb/nodes", request)
+		rows, _ := lb.opts.Table.List(t.Context())
+		if status != 400 || !strings.Contains(body, "names no node") || len(rows) > 0 {
+			t.Errorf("PUT %s = %d %q, and the table has %q; want 400, the cause, and no row", request, status, body, rows)
+		}
+	}
+	if err := lb.opts.Table.Add(t.Context(), ""); err != nil { // as the original does
+		t.Fatal(err)
+	}
+	doRequest(t, lb.Handler(), "DELETE", "/1/lb/nodes", `{"node":""}`)
+	if rows, _ := lb.opts.Table.List(t.Context()); len(rows) > 0 {
+		t.Errorf("the table has %q after the delete, want no row", rows)
+	}
+}
+
 func TestWithoutNodesTheListIsAnEmptyObject(t *testing.T) {
 	if _, _, body := doRequest(t, new(balancer).lb(t).Handler(), "GET", "/1/lb/nodes", ""); body != `{"nodes":{}}`+"\n" {
 		t.Errorf("GET /1/lb/nodes = %q, want an empty object of nodes", body)
@@ -98,14 +115,14 @@ func TestTableErrorIsReturnedWithItsMessage(t *testing.T) {
 func TestChangesApplyImmediatelyAndInvalidNodesStayOffline(t *testing.T) {
 	b := &balancer{verdicts: map[core.NodeID]core.Health{"a:1": core.Healthy}}
 	lb := b.lb(t)
-	for _, n := range []string{"a:1", "garbage", ""} {
+	for _, n := range []string{"a:1", "garbage"} {
 		doRequest(t, lb.Handler(), "PUT", "/1/lb/nodes", `{"node":"`+n+`"}`)
 	}
 	if ids := b.last(t); len(ids) != 1 || ids[0] != "a:1" {
 		t.Errorf("nodes listed to the balancer = %q, want only a:1", ids)
 	}
-	if _, _, body := doRequest(t, lb.Handler(), "GET", "/1/lb/nodes", ""); body != `{"nodes":{"":"offline","a:1":"online","garbage":"offline"}}`+"\n" {
-		t.Errorf("GET /1/lb/nodes = %q, want a:1 online, and \"\" and garbage offline", body)
+	if _, _, body := doRequest(t, lb.Handler(), "GET", "/1/lb/nodes", ""); body != `{"nodes":{"a:1":"online","garbage":"offline"}}`+"\n" {
+		t.Errorf("GET /1/lb/nodes = %q, want a:1 online, and garbage offline", body)
 	}
 	doRequest(t, lb.Handler(), "DELETE", "/1/lb/nodes", `{"node":"a:1"}`)
 	if ids := b.last(t); len(ids) != 0 {

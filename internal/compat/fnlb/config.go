@@ -48,9 +48,12 @@ func (f *Flags) Config(s Sockets, beside, level string) ([]byte, error) {
 		return m{"nodes": []string{"self=unix:" + path}, "health": m{"probe": "none"}, "protocol": "http1"}
 	}
 	limits := m{"connect_timeout": "10s", "head_timeout": noTimeout, "body_timeout": noTimeout}
-	pools := m{ownPool: self(s.Own), Pool: m{"nodes": []string{}, "limits": limits, "retry": m{"on_503": true}, "health": m{
-		"probe": f.HC.Path, "expect": "100-599", "min_version": f.HC.MinVersion, "interval": f.HC.Interval.String(),
-		"timeout": f.HC.Timeout.String(), "fall": f.HC.Unhealthy, "rise": f.HC.Healthy}}}
+	health := m{"probe": f.HC.Path, "expect": "100-599", "min_version": f.HC.MinVersion, "interval": f.HC.Interval.String(),
+		"timeout": f.HC.Timeout.String(), "fall": f.HC.Unhealthy, "rise": f.HC.Healthy}
+	// Several fnlbs share only their table of nodes, so they agree on a function's nodes only if they place by name.
+	servers := m{"nodes": []string{}, "placement": "by_name", "concurrency": f.Concurrency, "max_nodes": f.MaxNodes,
+		"limits": limits, "retry": m{"on_503": true}, "health": health}
+	pools := m{ownPool: self(s.Own), Pool: servers}
 	listeners := m{"web": m{"address": f.Listen, "via": "off"}}
 	if f.Shared() {
 		for _, p := range []string{"nodes", "stats", "dash"} {
@@ -99,6 +102,7 @@ func FlagOf(setting string) string {
 	for _, at := range []struct{ prefix, flag string }{
 		{"listeners.web", "-listen"}, {"listeners." + mgmt, "-mgmt-listen"}, {"pools." + Pool + ".health.min_version", "-min-api-version"},
 		{"pools." + Pool + ".health.probe", "-hc-path"}, {"admin", "-admin"}, {"state", "-state"},
+		{"pools." + Pool + ".concurrency", "-concurrency"}, {"pools." + Pool + ".max_nodes", "-max-nodes"},
 	} {
 		if strings.HasPrefix(setting, at.prefix) {
 			return at.flag

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// Flags holds the flags of fnlb's last version, plus three of Roost's own.
+// Flags holds the flags of fnlb's last version, plus some of Roost's own.
 type Flags struct {
 	Nodes      []string // -nodes; written to the table at each start
 	Listen     string
@@ -20,6 +20,9 @@ type Flags struct {
 	Shutdown   time.Duration
 	HC         HealthCheck
 	Rewrite    bool // rewrite fn's invoke endpoints
+
+	Concurrency string // Roost only: the pool's concurrency
+	MaxNodes    string // Roost only: the pool's max_nodes
 
 	State string // Roost only: state directory, or "off"
 	Admin string // Roost only: address of the admin listener, or "off"
@@ -71,6 +74,8 @@ func Parse(args []string, env func(name string) string, out io.Writer) (Flags, e
 	fs.StringVar(&selector, "label-selector", "", "not supported: with -db k8s only")
 	fs.IntVar(&targetPort, "target-port", 8080, "not supported: with -db k8s only")
 	fs.BoolVar(&f.Rewrite, "rewrite-endpoints", true, "let fn's clients invoke through this balancer: rewrite the endpoints in responses from /v2/fns and /v2/triggers to point to it, if they name a node")
+	fs.StringVar(&f.Concurrency, "concurrency", "auto", "`number` of calls that a node serves at once without slowing down, below which a function stays at home; auto is 8 until its nodes report waits or refuse calls, and off spreads early")
+	fs.StringVar(&f.MaxNodes, "max-nodes", "off", "most `nodes` that one function uses, however hot it is, or off")
 	fs.StringVar(&f.State, "state", "off", "`directory` for persistent state (pins, weights, drains) and for the admin socket, or off")
 	fs.StringVar(&f.Admin, "admin", "off", "`address` of the admin API and /metrics, or off; needs -state")
 	fs.Func("drain-delay", "`duration` (like 5s) in which new connections are still accepted after SIGTERM, as part of -shutdown-timeout; if unset, 5s in Kubernetes, and elsewhere only while clients keep connecting", func(s string) (err error) {
