@@ -152,7 +152,8 @@ func (s *scene) problems() []core.Problem {
 	all = all[:min(len(all), maxProblems)]
 	for i := range all {
 		p := &all[i]
-		if p.Code == "key_failing" || p.Code == "requests_failing" || p.Code == "key_dominant" {
+		switch p.Code {
+		case "key_failing", "requests_failing", "key_dominant", "key_held_back":
 			continue // quoteKey has masked the secret keys
 		}
 		p.Text = s.hideKey(p.Text)
