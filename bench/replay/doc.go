@@ -37,7 +37,7 @@
 //
 // # Rules
 //
-//   - roost takes the options homes, spread=off, loss and late (lost and delayed load reports), old (the
+//   - roost takes the options homes, max_nodes, spread=off, loss and late (lost and delayed load reports), old (the
 //     number of balancers that do not spread keys), remember and choices_late (in seconds), and
 //     wait=off (a queued request takes any free slot).
 //   - haproxy is consistent hashing with hash-balance-factor 125, or the option factor.

@@ -45,6 +45,7 @@ func publishedScenes() []publishedScene {
 	}
 	return []publishedScene{
 		{"azure-a:minutes=120", "roost", 3, "Roost", 1, 2},
+		{"azure-a:minutes=120", "roost:max_nodes=3", 3, "`max_nodes: 3`", 1, 2},
 		{"web12", "roost", 3, "Roost", 3, 4},
 		{"agents-a:seats=20", remembering, 5, "Roost", 5, 6},
 		other("azure-a:minutes=120:nodes=4", "roost", 3),
@@ -95,7 +96,7 @@ func generatedFigures(t *testing.T) figures {
 	f := figures{}
 	dir := writeTraces(t, generateTraces())
 	for spec, rules := range map[string][]string{
-		generatedFunctions:                         {"roost", "haproxy"},
+		generatedFunctions:                         {"roost", "haproxy", "roost:max_nodes=3"},
 		generatedFunctions + ":burst=2:minutes=14": {"roost"}, // reaches the load limits
 		"pages":                                  {"roost", "haproxy", "hash", "roundrobin"},
 		"agents:nodes=4:seats=8:mem=0.3":         {"roost:remember=600", "llmd"},

@@ -23,7 +23,7 @@ func run(args []string, out io.Writer) error {
 	dir := flags.String("traces", "", "`folder` with traces; without it, traces are generated")
 	counts := flags.String("balancers", "1,3", "`numbers` of balancers")
 	seeds := flags.Int("seeds", 3, "runs to average")
-	names := flags.String("rules", "haproxy,roost:spread=off,roost", "`rules` to compare")
+	names := flags.String("rules", "haproxy,roost:spread=off,roost:max_nodes=3,roost", "`rules` to compare")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}

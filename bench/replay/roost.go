@@ -18,11 +18,12 @@ import (
 
 // roostSettings are the options of the rule "roost".
 type roostSettings struct {
-	spread bool
-	homes  uint8
-	loss   float64 // share of the load reports and updates of remembered keys that is lost
-	late   float64 // delay of load reports in seconds; gossip drops them after one second
-	old    int     // number of balancers that do not spread load, as in an older release
+	spread   bool
+	homes    uint8
+	maxNodes uint8   // 0 for no limit
+	loss     float64 // share of the load reports and updates of remembered keys that is lost
+	late     float64 // delay of load reports in seconds; gossip drops them after one second
+	old      int     // number of balancers that do not spread load, as in an older release
 
 	remember    time.Duration
 	wait        bool    // a request waits for its own node, as in a pool that keeps conversations
@@ -63,6 +64,7 @@ func newRoost(p *player, s roostSettings, seed uint64) (*roostCluster, error) {
 	for i := range p.balancers {
 		m := &member{id: core.Incarnation{byte(i)}, fetching: map[*member]bool{}, pool: &core.PoolView{ID: in.Pool, Table: table, Live: &core.PoolLive{}}}
 		m.pool.Settings.NoSpread = !s.spread || i < s.old
+		m.pool.Settings.MaxNodes = s.maxNodes
 		m.pool.Settings.Remember = s.remember
 		m.pool.Settings.MaxInFlight = p.hardLimit()
 		if s.remember > 0 && s.wait {
