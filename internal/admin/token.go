@@ -14,6 +14,7 @@ import (
 	"strings"
 
 	"roost/internal/format/pki"
+	"roost/internal/machine/atomicfile"
 )
 
 const (
@@ -94,21 +95,12 @@ func makeToken(path string) (string, error) {
 		err = os.Link(f.Name(), path) // unlike a rename, fails if path exists
 	}
 	if err == nil {
-		err = syncDir(filepath.Dir(path))
+		err = atomicfile.SyncDir(filepath.Dir(path))
 	}
 	if err != nil {
 		return "", fmt.Errorf("create the admin token: %w", err)
 	}
 	return text, nil
-}
-
-// syncDir makes new directory entries durable.
-func syncDir(path string) error {
-	d, err := os.Open(path)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }
 
 // bearer returns the request's bearer token, or "" if it has none or more than one.

@@ -14,6 +14,7 @@ import (
 	"roost/internal/admin/logging"
 	"roost/internal/admin/problems"
 	"roost/internal/core"
+	"roost/internal/machine/atomicfile"
 	"roost/internal/machine/listen"
 	"roost/internal/machine/systemd"
 	"roost/internal/serve/persist"
@@ -62,7 +63,7 @@ func AwaitStore(ctx context.Context, cfg *core.Config, o Options) bool {
 func openWaitingAdmin(g *group, cfg *core.Config, o Options, log *slog.Logger, stop func()) {
 	var token admin.Token
 	if cfg.State != "" {
-		if err := os.MkdirAll(cfg.State, stateMode); err != nil {
+		if err := atomicfile.MkdirAll(cfg.State, stateMode); err != nil {
 			log.Warn("cannot create the state directory", "error", err)
 			return
 		}

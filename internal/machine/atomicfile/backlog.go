@@ -93,7 +93,7 @@ func (b *Backlog) retry(write func(path string, contents Contents) error) {
 
 // replaceInDir is like ReplaceWith, and creates the directory if it is missing.
 func replaceInDir(path string, contents Contents) error {
-	if err := os.MkdirAll(filepath.Dir(path), dirMode); err != nil {
+	if err := MkdirAll(filepath.Dir(path), dirMode); err != nil {
 		return err
 	}
 	return ReplaceWith(path, contents)

@@ -10,8 +10,8 @@ import (
 )
 
 // Replace writes text to file, with access for the owner only. After a crash or a full disk, the
-// file has either the old or the new contents, never a partial write. A file that already has
-// these contents is not written.
+// file has either the old or the new contents, never a partial write. Once Replace has returned, the
+// new contents survive a power cut. A file that already has these contents is not written.
 func Replace(file string, text []byte) error {
 	if was, err := os.ReadFile(file); err == nil && bytes.Equal(was, text) {
 		return nil
@@ -29,5 +29,8 @@ func ReplaceWith(file string, write Contents) error {
 	if err = errors.Join(write(f), f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	return os.Rename(f.Name(), file)
+	if err := os.Rename(f.Name(), file); err != nil {
+		return err
+	}
+	return SyncDir(filepath.Dir(file))
 }

@@ -111,7 +111,7 @@ func (s *State) replace(text []byte) error {
 		}
 	}
 	if s.MakeDir {
-		if err := os.MkdirAll(s.Dir, dirMode); err != nil {
+		if err := MkdirAll(s.Dir, dirMode); err != nil {
 			return err
 		}
 	}
@@ -121,7 +121,10 @@ func (s *State) replace(text []byte) error {
 // Remove deletes the file, and any contents that wait to be written to it.
 func (s *State) Remove() error {
 	s.Backlog.attempt(s.Path(), nil, func() error { return nil })
-	return os.Remove(s.Path())
+	if err := os.Remove(s.Path()); err != nil {
+		return err
+	}
+	return SyncDir(s.Dir)
 }
 
 // Report takes the result of a write, and logs the first of consecutive failures.

@@ -11,6 +11,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"roost/internal/machine/atomicfile"
 )
 
 var errLocked = errors.New("the file is locked by another Roost process")
@@ -167,11 +169,7 @@ func (f *file) write(path string, text []byte) error {
 	} else if err != nil {
 		return err
 	}
-	dir, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(dir.Sync(), dir.Close())
+	return atomicfile.SyncDir(filepath.Dir(path))
 }
 
 func writeSynced(path string, flags int, text []byte) error {

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"roost/internal/machine/atomicfile"
 	"roost/internal/store"
 )
 
@@ -64,7 +65,7 @@ func (c *Claim) Take() error {
 	if c.file != nil {
 		return nil
 	}
-	if err := os.MkdirAll(filepath.Dir(c.path), 0o700); err != nil {
+	if err := atomicfile.MkdirAll(filepath.Dir(c.path), 0o700); err != nil {
 		return c.storeError(err)
 	}
 	f, err := os.OpenFile(lockFile(c.path), os.O_RDWR|os.O_CREATE, 0o600)

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"roost/internal/machine/atomicfile"
 	"roost/internal/store"
 )
 
@@ -109,7 +110,7 @@ func (s *database) open(ctx context.Context) error {
 // empty file therefore always means truncation.
 func (s *database) create(ctx context.Context) error {
 	dir, name := filepath.Split(s.path)
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := atomicfile.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
 	f, err := os.CreateTemp(dir, name+".new-*") // mode 0600, which SQLite also gives the journal
@@ -130,10 +131,15 @@ func (s *database) create(ctx context.Context) error {
 		return err
 	}
 	err = os.Link(f.Name(), s.path) // unlike a rename, never replaces a file
-	if err == nil || errors.Is(err, fs.ErrExist) {
-		return nil // if another process won the race, its file is just as good
+	switch {
+	case errors.Is(err, fs.ErrExist):
+		return nil // another process has won the race, and its file is just as good
+	case err != nil: // a file system without hard links
+		if err := os.Rename(f.Name(), s.path); err != nil {
+			return err
+		}
 	}
-	return os.Rename(f.Name(), s.path) // for file systems without hard links
+	return atomicfile.SyncDir(filepath.Dir(s.path))
 }
 
 // checkIntact returns an error if the file is truncated or is not a Roost database.
