@@ -110,12 +110,12 @@ func (engine subject) TestBodyIsNotHeldIfAnEarlierRouteMatches(t *testing.T) {
 	p := engine.startWithModels(t, Node(t, func(w http.ResponseWriter, r *http.Request) {
 		http.NewResponseController(w).EnableFullDuplex()
 		w.Header().Set("Connection", "close")
-		w.WriteHeader(204)
+		w.WriteHeader(409) // a success would wait for the upload
 		w.(http.Flusher).Flush()
 	}))
 	_, br := p.Send(CRLF("PATCH / HTTP/1.1", "Host: h", "Content-Length: 1000") + "not JSON")
-	if res, _ := ReadAnswer(t, br, "PATCH"); res.StatusCode != 204 {
-		t.Errorf("PATCH with an incomplete body: got %s, want 204", res.Status)
+	if res, _ := ReadAnswer(t, br, "PATCH"); res.StatusCode != 409 {
+		t.Errorf("PATCH with an incomplete body: got %s, want the node's 409", res.Status)
 	}
 }
 

@@ -8,7 +8,8 @@ import (
 )
 
 // A node may accept a request first, and read its body afterwards. The exchange ends with the response, so the node
-// would get only the start of the body. A short success therefore waits until the upload ends or pauses. An upload of
+// would get only the start of the body. A short success therefore waits until the upload ends, or until the
+// ordinary timeout for a body expires: the listener's if the client pauses, and the pool's if the node does. An upload of
 // unknown length may never end, so its response waits only for the pool's head timeout.
 //
 // The upload does not simply outlast the response, because many clients stop sending once they have a response.
@@ -22,10 +23,6 @@ const (
 	responseDue // the wait is over, and readResponse has yet to run
 	responseResumed
 )
-
-// maxUploadPause is how long the upload may pause while its response waits. The client may be waiting for the
-// response, or the node may never read. It is the node's deadline meanwhile.
-const maxUploadPause = 2 * time.Second
 
 // maxRedirectHold is how long a redirect waits. Most lead to a login, so the upload is in vain.
 const maxRedirectHold = 250 * time.Millisecond
@@ -61,25 +58,32 @@ func (l *loop) extendHold(ex *exchange) {
 	if ex.upload.sent || l.now >= ex.headDeadline {
 		l.endHold(ex)
 	}
-	l.armHold(ex, maxUploadPause)
+	l.armHold(ex, ex.Settings().BodyTimeout)
 }
 
-// armHold calls holdTimeout after d, or at the end of the whole wait.
+// armHold calls holdTimeout after d, or at the end of the whole wait. A d of 0 sets no limit.
 func (l *loop) armHold(ex *exchange, d time.Duration) {
-	if left := ex.headDeadline.Sub(l.now); left > 0 {
-		d = min(d, left)
+	if left := ex.headDeadline.Sub(l.now); left > 0 && ex.headDeadline != never && (d == 0 || left < d) {
+		d = left
 	}
 	l.arm(ex.node, d)
 }
 
-// holdTimeout ends the wait, unless the node still reads. A socket becomes writable only after it has sent much.
+// holdTimeout ends the wait, unless the node still reads or has nothing to read. A socket becomes writable only after
+// it has sent much.
 func (l *loop) holdTimeout(ex *exchange) {
-	_, left := l.stillDelivers(ex.node, maxUploadPause)
-	if ex.node.holdsResponse() && ex.node.writeBlocked() && left > 0 && l.now < ex.headDeadline {
+	timeout := ex.Settings().BodyTimeout
+	_, left := l.stillDelivers(ex.node, timeout)
+	switch {
+	case !ex.node.holdsResponse() || l.now >= ex.headDeadline:
+		l.endHold(ex)
+	case !ex.node.writeBlocked(): // uploadTimeout limits the client's pause
+		l.armHold(ex, timeout)
+	case left > 0:
 		l.armHold(ex, left)
-		return
+	default:
+		l.endHold(ex)
 	}
-	l.endHold(ex)
 }
 
 // maxReceipt is the longest declared body of a response that waits. It fits a receive buffer that has started small.

@@ -12,7 +12,12 @@ import (
 	"roost/internal/core"
 )
 
-const earlyBodySize = 300_000
+const (
+	earlyBodySize = 300_000
+	// The timeouts for bodies in newEarlyLoop.
+	clientPauseLimit = 30 * time.Second
+	nodePauseLimit   = 20 * time.Second
+)
 
 // earlyExchange is an upload to a node that has responded while its socket was full.
 type earlyExchange struct {
@@ -21,7 +26,10 @@ type earlyExchange struct {
 }
 
 func newEarlyLoop(t *testing.T) *sessionLoop {
-	s := newSessionLoop(t, func(*setup) {})
+	s := newSessionLoop(t, func(s *setup) {
+		s.listener.BodyTimeout = clientPauseLimit
+		s.pool.BodyTimeout = nodePauseLimit
+	})
 	s.nodeWindow = 100_000
 	return s
 }
@@ -64,10 +72,11 @@ func TestEarlyResponseWaitsForASlowUpload(t *testing.T) {
 	const piece = earlyBodySize / 100
 	for name, c := range map[string]struct {
 		sent    int
+		pause   time.Duration
 		advance func(earlyExchange)
 	}{
-		"slow node": {earlyBodySize, func(e earlyExchange) { e.makeRoom(piece) }},
-		"slow client": {0, func(e earlyExchange) {
+		"slow node": {earlyBodySize, nodePauseLimit - time.Second, func(e earlyExchange) { e.makeRoom(piece) }},
+		"slow client": {0, clientPauseLimit - time.Second, func(e earlyExchange) {
 			e.makeRoom(piece)
 			e.client.receive(bytes.Repeat([]byte("~"), piece))
 		}},
@@ -76,7 +85,7 @@ func TestEarlyResponseWaitsForASlowUpload(t *testing.T) {
 		s.loop.engine.opts.TotalMemory = 16 << 20
 		e := s.respondEarly(202, c.sent)
 		for i := 0; i < 100 && len(e.client.out) == 0; i++ {
-			e.pass(maxUploadPause - time.Second/2)
+			e.pass(c.pause)
 			c.advance(e)
 			e.settle()
 		}
@@ -103,12 +112,12 @@ func TestEarlyResponseWaitsWhileABlockedSocketStillDelivers(t *testing.T) {
 	for range 10 {
 		e.node.delivered += 1000
 		e.node.deliveredAt = e.kernel.now
-		e.pass(time.Second)
+		e.pass(nodePauseLimit / 2)
 	}
 	if len(e.client.out) > 0 {
 		t.Fatalf("the client received %q while the node still read, want no response yet", e.client.out)
 	}
-	if e.pass(maxUploadPause); replyOn(e.client).status != 202 {
+	if e.pass(nodePauseLimit); replyOn(e.client).status != 202 {
 		t.Errorf("after the node has stopped, the client received %q, want the 202", e.client.out)
 	}
 }
@@ -146,20 +155,25 @@ func TestUploadBelowTheLowestRateGetsItsEarlyResponse(t *testing.T) {
 	}
 }
 
-func TestEarlyResponseDoesNotWaitForAPausedUpload(t *testing.T) {
+func TestEarlyResponseWaitsForAPausedUploadUntilTheBodyTimeout(t *testing.T) {
 	for name, c := range map[string]struct {
 		sent      int
+		wait      time.Duration
 		meanwhile func(earlyExchange)
 	}{
-		"the node reads nothing":   {earlyBodySize, func(earlyExchange) {}},
-		"the node resets":          {earlyBodySize, func(e earlyExchange) { e.node.receiveReset() }},
-		"the client sends nothing": {50_000, func(earlyExchange) {}},
+		"the node reads nothing":   {earlyBodySize, nodePauseLimit, func(earlyExchange) {}},
+		"the node resets":          {earlyBodySize, 0, func(e earlyExchange) { e.node.receiveReset() }},
+		"the client sends nothing": {50_000, clientPauseLimit, func(earlyExchange) {}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := newEarlyLoop(t).respondEarly(202, c.sent)
-			for end := e.kernel.now.Add(maxUploadPause + slotTime); e.kernel.now.Before(end) && len(e.records) == 0; {
+			var waited time.Duration
+			for ; waited < c.wait+time.Second && len(e.records) == 0; waited += 10 * time.Millisecond {
 				c.meanwhile(e)
 				e.pass(10 * time.Millisecond)
+			}
+			if waited < c.wait {
+				t.Errorf("the exchange ended after %v, want %v", waited, c.wait)
 			}
 			if got := replyOn(e.client); got.status != 202 || !bytes.Contains(e.client.out, []byte("Connection: close")) || len(e.dialled) != 1 {
 				t.Errorf("after %d dials, the client received %q; want 1 dial, and the 202 with Connection: close", len(e.dialled), e.client.out)

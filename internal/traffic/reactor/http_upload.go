@@ -266,7 +266,11 @@ func (l *loop) uploadTooSlow(ex *exchange, n int) bool {
 
 // uploadTimeout handles a client that has sent no body data within the body timeout.
 func (l *loop) uploadTimeout(ex *exchange) {
-	if !l.extendForOtherStreams(ex) {
+	switch {
+	case l.extendForOtherStreams(ex):
+	case ex.node != nil && ex.node.holdsResponse(): // the client may be waiting for that response
+		l.endHold(ex)
+	default:
 		l.failAttempt(ex, core.StageSend, core.FaultClientSlow, errRequestBodyTimeout)
 	}
 }
