@@ -28,17 +28,15 @@ type Kind struct {
 	Central bool
 	// ReusesAddresses is true if a node's address soon passes to an unrelated one.
 	ReusesAddresses bool
-	// GivesNames is true if some of its nodes have a name that survives a restart.
-	GivesNames bool
 }
 
 // kinds is read-only. Error messages list the schemes in this order.
 var kinds = [...]Kind{
 	{Scheme: "dns", Example: "dns:api.internal:8080", QueryKeys: []string{"server"}},
-	{Scheme: "srv", Example: "srv:_http._tcp.api.internal", QueryKeys: []string{"server"}, GivesNames: true},
-	{Scheme: "docker", Example: "docker:app=api", Synonyms: []string{"podman"}, Registry: true, GivesNames: true},
+	{Scheme: "srv", Example: "srv:_http._tcp.api.internal", QueryKeys: []string{"server"}},
+	{Scheme: "docker", Example: "docker:app=api", Synonyms: []string{"podman"}, Registry: true},
 	{Scheme: "consul", Example: "consul:api", QueryKeys: []string{"dc", "tag", "ns", "partition"}, Registry: true, Central: true},
-	{Scheme: "kubernetes", Example: "kubernetes:default/api:http", Synonyms: []string{"k8s", "kube"}, Registry: true, Central: true, ReusesAddresses: true, GivesNames: true},
+	{Scheme: "kubernetes", Example: "kubernetes:default/api:http", Synonyms: []string{"k8s", "kube"}, Registry: true, Central: true, ReusesAddresses: true},
 }
 
 // All returns every kind.

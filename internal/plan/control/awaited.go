@@ -1,13 +1,10 @@
 package control
 
 import (
-	"net/netip"
 	"slices"
-	"strings"
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/core/sourcekind"
 )
 
 // A node that fails stays in the file, but a source stops offering it. That must not move tenants from their data. So
@@ -85,39 +82,19 @@ func (w *World) isWorthAwaiting(now mono.Time, p *pool, n *node, t *core.Table) 
 }
 
 // mayReturn reports whether a source of the pool could list a node again under its name. A node that an operator has
-// removed does not return. Nor need one that has only an address, because each rollout may bring new ones. n may be nil.
+// removed does not return. One that has only an address may, and an operator must end the wait for one that will not. n may be nil.
 func mayReturn(conf *core.Pool, id core.NodeID, n *node) bool {
-	if _, err := netip.ParseAddrPort(string(id)); err == nil {
-		return false
-	}
 	cameFrom := func(source string) bool { return slices.Contains(n.sources, source) }
 	if n == nil || len(n.sources) == 0 { // it left before this process began
 		hasOnlyAgents := len(conf.Intent.Nodes)+len(conf.Sources) == 0 && conf.Service == ""
 		cameFrom = func(source string) bool { return source != "agent" || hasOnlyAgents }
 	}
-	if cameFrom("agent") {
-		return true // its operator has chosen the name
-	}
-	return !spellsAddress(id) && slices.ContainsFunc(conf.Sources, func(s core.NodeSource) bool {
-		kind, _ := sourcekind.Lookup(s.Scheme)
-		return kind.GivesNames && cameFrom(s.String())
-	})
+	return cameFrom("agent") || slices.ContainsFunc(conf.Sources, func(s core.NodeSource) bool { return cameFrom(s.String()) })
 }
 
 // isStandby reports whether a source has left a node out because better ones work. It returns only if those fail.
 func isStandby(listings []core.Listing, pool core.PoolID, id core.NodeID) bool {
 	return slices.ContainsFunc(listings, func(l core.Listing) bool { return l.Pool == pool && slices.Contains(l.Standby, id) })
-}
-
-// spellsAddress reports whether id is a name that DNS derives from an address: 0a000001.addr.dc1.consul
-// in Consul, 10-0-0-1.app.default.svc in Kubernetes, or ip-10-0-0-1.ec2.internal.
-func spellsAddress(id core.NodeID) bool {
-	label, domain, _ := strings.Cut(strings.TrimPrefix(string(id), "ip-"), ".")
-	parsesWith := func(separator string) bool {
-		_, err := netip.ParseAddr(strings.ReplaceAll(label, "-", separator))
-		return err == nil
-	}
-	return strings.HasPrefix(domain, "addr.") || parsesWith(".") || parsesWith(":")
 }
 
 // setAwaited records whether the pool's desired state has n as an awaited node.

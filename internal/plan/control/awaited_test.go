@@ -122,17 +122,11 @@ func TestTenantsDoNotWaitForANodeThatCannotReturn(t *testing.T) {
 	}{
 		{"app-0", "kubernetes:app", true},
 		{"app-0", "agent", true},
-		{"10.0.0.1:80", "kubernetes:app", false},
-		{"10.0.0.1:80", "consul:app", false},
-		{"10.0.0.1:80", "agent", false},
+		{"10.0.0.1:80", "kubernetes:app", true},
+		{"10.0.0.1:80", "consul:app", true},
+		{"10.0.0.1:80", "agent", true},
 		{"app-0.app.default.svc", "srv:app", true},
-		{"app-1-2-3-0.app.default.svc", "srv:app", true},
-		{"db1.node.dc1.consul", "srv:app", true},
-		{"0a000001.addr.dc1.consul", "srv:app", false},
-		{"10-0-0-1.app.default.svc", "srv:app", false},
-		{"fd00--1.app.default.svc", "srv:app", false},
-		{"ip-10-0-0-1.ec2.internal", "srv:app", false},
-		{"ip-10-0-0-1", "agent", true},
+		{"10-0-0-1.app.default.svc", "srv:app", true},
 		{"app-0", "kubernetes:removed", false},
 		{"app-0", "file", false},
 		{"app-0", "api", false},
@@ -153,10 +147,9 @@ func TestTenantsDoNotWaitForAStandby(t *testing.T) {
 }
 
 func TestNodeThatHasLeftTheFileBeforeARestartIsNotAwaited(t *testing.T) {
-	conf := &roomsConfig("", withTenants).Pools[0]
-	conf.Sources = []core.NodeSource{{Scheme: "consul", Name: "app"}, {Scheme: "dns", Name: "app.test"}}
+	conf := &roomsConfig("b", withTenants).Pools[0]
 	if mayReturn(conf, "n1", nil) {
-		t.Error("mayReturn(n1) = true, want false, because no source gives names")
+		t.Error("mayReturn(n1) = true, want false, because the pool has no source")
 	}
 }
 

@@ -109,7 +109,11 @@ func (w *World) keepsGroups(now mono.Time, p *pool, n *node) bool {
 
 // mayHaveGroups reports whether n owns groups in t, or this process cannot know that yet.
 func (w *World) mayHaveGroups(now mono.Time, p *pool, n *node, t *core.Table) bool {
-	return p.mover != nil && (p.mover.HasGroups(t, n.conf.ID) || now < w.censusBy)
+	if p.mover == nil {
+		return false
+	}
+	mayHaveForgotten := p.conf.Settings.Moves.StoresData() && n.listed // a crash loses the latest tenants
+	return mayHaveForgotten || p.mover.HasGroups(t, n.conf.ID) || now < w.censusBy
 }
 
 // statusOfRooms returns the value of core.NodeLoad.Unhealthy.

@@ -13,7 +13,8 @@ import (
 //     before the failure.
 //  2. A lent slot returns once its lender receives groups again.
 //  3. A slot whose owner is not open goes to the first node of its row that receives groups, or else to the least
-//     loaded such node. It is only lent, unless its first home is draining.
+//     loaded such node. It is only lent, unless its first home is draining. In a pool that stores data, a failed node keeps
+//     its empty slots, because some may only seem empty. Its new tenants are refused meanwhile.
 //  4. If the step moves no other slot, a node with too few empty slots gets more.
 
 // minRefill is the minimum deficit of empty slots at which a node is given more. It avoids churn in
@@ -49,7 +50,7 @@ func (p *Planner) moveEmptySlots() {
 			}
 			u.lender = nil
 		}
-		if first.open() || !reallyEmpty || p.nodes[t.SlotOwner(p.pool.Dead, slot)].open() {
+		if first.open() || !reallyEmpty || p.awaitsStore(first) || p.nodes[t.SlotOwner(p.pool.Dead, slot)].open() {
 			empty[first.ref]++
 		} else {
 			p.divert(slot, first, fallback)
@@ -58,6 +59,11 @@ func (p *Planner) moveEmptySlots() {
 	if len(p.step.Slots) == 0 {
 		p.refill(empty)
 	}
+}
+
+// awaitsStore reports whether n has failed in a pool that stores data, and is expected back.
+func (p *Planner) awaitsStore(n *node) bool {
+	return p.pool.Settings.StoresData() && n.failed() && !n.Draining && p.pool.Table.Roster[n.ref].IsOpen()
 }
 
 // ForgetLoans ends rule 2 for all slots, because the table in which they were lent has been replaced.
@@ -90,9 +96,10 @@ func (p *Planner) divert(slot uint32, from, fallback *node) {
 }
 
 // keepEmptySlots reverts the slots that a newly built table gives to full or draining nodes because
-// they are below their share.
+// they are below their share. In a pool that stores data, it reverts all that only even out the same nodes.
 func (p *Planner) keepEmptySlots(next *core.Table, step Step) {
 	t := p.pool.Table
+	onlyEvensOut := p.pool.Settings.StoresData() && slices.Equal(t.Roster, next.Roster)
 	for slot := range uint32(next.Slots()) {
 		old := slot >> (next.SlotBits - t.SlotBits)
 		from, to := t.Row(old)[0], next.Row(slot)[0]
@@ -101,7 +108,9 @@ func (p *Planner) keepEmptySlots(next *core.Table, step Step) {
 			continue
 		}
 		canStay := !p.slots[old].occupied() && next.Roster[from].Weight > 0
-		if n := p.nodes[to]; canStay && n.serves && !n.open() {
+		n := p.nodes[to]
+		takesNone := n.serves && !n.open()
+		if canStay && (onlyEvensOut || takesNone) {
 			step.Slots[slot] = from
 		}
 	}

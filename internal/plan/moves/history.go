@@ -52,7 +52,8 @@ func (p *Planner) lastUse(k core.KeyHash) (at mono.Time, remembered bool) {
 }
 
 // rememberSlots adds the slots of all remembered ranges to p.used. The range of a key with an
-// exception does not occupy its slot, because that key is placed elsewhere.
+// exception does not occupy its slot, because that key is placed elsewhere. In a pool that stores
+// data it does, because another tenant may have the same range.
 func (p *Planner) rememberSlots() {
 	t := p.pool.Table
 	elsewhere := map[core.KeyRange]bool{}
@@ -72,7 +73,7 @@ func (p *Planner) rememberSlots() {
 			if u.owner == nil {
 				p.used = append(p.used, slot)
 			}
-			if !elsewhere[s.index] {
+			if !elsewhere[s.index] || p.pool.Settings.StoresData() {
 				u.remembered = true
 				u.usedAt = max(u.usedAt, s.at)
 				u.hasSleeper = u.hasSleeper || (fine && s.at < p.now)

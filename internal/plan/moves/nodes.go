@@ -12,6 +12,7 @@ type node struct {
 	serves    bool // the node can own keys
 	short     bool // the node is short of memory
 	healthyAt mono.Time
+	servedAt  mono.Time // when serves was last set
 	failedAt  mono.Time // when Unhealthy was last set
 	arrived   bool      // joined or changed its weight; cleared by Arrived
 	joinedAt  mono.Time // time of its join or change of weight; 0 if the pool had no groups then
@@ -98,6 +99,9 @@ func (p *Planner) observeNode(n *node) {
 	n.Node = state
 	n.weight = listed.Weight
 	n.serves = listed.IsOpen() && !p.pool.Dead.IsDead(n.ref)
+	if n.serves {
+		n.servedAt = p.now
+	}
 	if !n.healthy() {
 		n.healthyAt = p.now
 	}
