@@ -26,6 +26,7 @@ type pool struct {
 	live      *core.PoolLive
 	idle      bool // without requests, further samples would change nothing that keys.Skip does not
 	changed   bool // there is a new view or report since the last sample
+	published bool // the live counters may hold nonzero values
 	sampledAt mono.Time
 
 	view   *core.PoolView
@@ -34,8 +35,7 @@ type pool struct {
 	peers  []peerLoads
 	keys   keyload.Meter
 
-	activeTicks int  // ticks remaining until the pool is idle
-	published   bool // the live counters may hold nonzero values
+	activeTicks int // ticks remaining until the pool is idle
 }
 
 // node is the load of one node.

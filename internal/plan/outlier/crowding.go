@@ -82,10 +82,10 @@ func (n *Node) noteDelay(lag float32) {
 
 // errorRun holds a node's errors since its last good response.
 type errorRun struct {
-	count       int
+	count       int32
+	paced       bool // see Node.Paced
 	first, last mono.Time
 	took        time.Duration // until the last error
-	paced       bool          // see Node.Paced
 	left        core.KeySet   // sessions that have failed here, and moved to another node
 	sessions    *core.KeyList // the latest sessions that have had these errors
 }
@@ -94,7 +94,7 @@ func (r *errorRun) add(now mono.Time, took time.Duration) {
 	if r.count == 0 {
 		r.first = now
 	}
-	r.count++
+	r.count = min(r.count, math.MaxInt32-1) + 1
 	r.last = now
 	r.took = took
 }
@@ -104,7 +104,7 @@ func (p *Pool) seemsBroken(n *Node) bool {
 	if n.Ejected && n.errorRun.count > 0 {
 		return true
 	}
-	return n.errorRun.count >= p.minErrors() && p.AtFault(n)
+	return int(n.errorRun.count) >= p.minErrors() && p.AtFault(n)
 }
 
 // Needs reports whether a failing node should get its keys anyway, because the pool is crowded.

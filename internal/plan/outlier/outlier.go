@@ -95,13 +95,13 @@ type Node struct {
 	LateChecks bool
 
 	wasOut    bool
-	failing   bool      // its errors stand out
-	cut       uint32    // fullShare minus the share
-	changedAt mono.Time // time of the share's last change
-	restUntil mono.Time
+	failing   bool // its errors stand out
 	state     state
 	rests     uint8            // recent ones, at most maxDoublings
+	cut       uint32           // fullShare minus the share
 	avoids    core.AvoidedKeys // the keys of those keyTrials that go on
+	changedAt mono.Time        // time of the share's last change
+	restUntil mono.Time
 
 	observed
 	scores    [2]score
@@ -129,7 +129,7 @@ func (n *Node) FailsAlone() bool { return n.failing }
 // FailingSessions returns the sessions that have had a node's consecutive errors, or nil unless there are several, with Burst errors.
 func (p *Pool) FailingSessions(n *Node) *core.KeyList {
 	run := &n.errorRun
-	isBurst := p.Burst > 0 && run.count >= p.Burst
+	isBurst := p.Burst > 0 && int(run.count) >= p.Burst
 	if !isBurst || n.sources.Len() < 2 {
 		return nil
 	}
