@@ -56,6 +56,8 @@ type (
 	PoolStatus      = core.PoolStatus
 	CheckFailure    = core.CheckFailure
 	Lag             = core.Lag
+	DataStatus      = core.DataStatus
+	PoolShards      = core.PoolShards
 	Held            = core.Held
 	NodeStatus      = core.NodeStatus
 	StaleFile       = core.StaleFile

@@ -130,6 +130,15 @@ func problemScenarios() map[string]problemScenario {
 			{"no_majority", "warn", "balancer", "This balancer does not reach a majority of the cluster, so voters cannot be added or removed."},
 			{"member_unreachable", "warn", "member lb2", "Member lb2 is unreachable."},
 		}},
+		"shards": {breakShards, []wantedProblem{
+			{"shard_absent", "error", "pool tenants c", "Node c of pool tenants is absent, so its tenants, about 25 % of all, are refused."},
+			{"shard_drained", "error", "pool tenants a", "Node a of pool tenants is draining, so its tenants, about 25 % of all, are refused."},
+			{"shard_failed", "error", "pool tenants b", "Node b of pool tenants is unhealthy, so its tenants, about 25 % of all, are refused: ...."},
+		}},
+		"empty start": {startShardsWithoutAPeer, []wantedProblem{
+			{"pins_missing", "error", "pool default", "This balancer refuses the tenants of pool default: ... and nothing responds at ...."},
+			{"shards_differ", "error", "pool default", "Member lb2 has other shards in pool default, so a tenant without a pin may write to two nodes."},
+		}},
 		"pair": {losePartner, []wantedProblem{
 			{"pair_alone", "warn", "balancer", "This balancer runs without lb2, so no other can take over."},
 			{"strict_pair", "warn", "balancer", "Pool default has owner: strict and there are only two voters, so its clients are refused if ... fails."},

@@ -39,7 +39,7 @@ func (r *imageRegistry) tenants() (names []string) {
 	return names
 }
 
-// tenantSite has balancers with the manual's recipe for tenants, and records the writes that they acknowledge.
+// tenantSite has balancers with a recipe for tenants, and records the writes that they acknowledge.
 type tenantSite struct {
 	balancers  []*member
 	registries []*imageRegistry
@@ -47,7 +47,19 @@ type tenantSite struct {
 	blobs      map[string]string // contents by path
 }
 
-func newTenantSite(t *testing.T, balancers int) *tenantSite {
+// dataRecipe returns the manual's file for tenants, as a member's config.
+func dataRecipe(t *testing.T) string {
+	recipe := regexp.MustCompile("(?s)## Tenants.*?```yaml\n(.*?)```").FindStringSubmatch(readText(t, "../docs/uses/stores.md"))[1]
+	recipe = regexp.MustCompile(`nodes: .*`).ReplaceAllString(strings.Replace(recipe, ":8080", "%[1]s", 1), "nodes: [ %[2]s ]")
+	return "gossip: %[3]s\nstore: %[4]q\nadmin: { listen: %[5]q }\n%[6]s\n" + recipe
+}
+
+// roomsRecipe is like dataRecipe, with the settings of earlier releases.
+func roomsRecipe(t *testing.T) string {
+	return strings.NewReplacer("keeps: data", "keeps: rooms", "shards: [ a, b, c ]", "moves: { when: idle, remember: 8760h, grace: 1h }").Replace(dataRecipe(t))
+}
+
+func newTenantSite(t *testing.T, balancers int, recipe string) *tenantSite {
 	s := &tenantSite{client: &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}, blobs: map[string]string{}}
 	var nodes []string
 	for _, name := range []string{"a", "b", "c", "d"} {
@@ -56,11 +68,9 @@ func newTenantSite(t *testing.T, balancers int) *tenantSite {
 		s.registries = append(s.registries, r)
 		nodes = append(nodes, name+"="+r.addr)
 	}
-	recipe := regexp.MustCompile("(?s)## Tenants.*?```yaml\n(.*?)```").FindStringSubmatch(readText(t, "../docs/uses/stores.md"))[1]
-	recipe = regexp.MustCompile(`nodes: .*`).ReplaceAllString(strings.Replace(recipe, ":8080", "%s", 1), "nodes: [ %s ]")
 	s.balancers = newMembers(t, "sqlite", strings.Join(nodes[:3], ","))[:balancers]
 	for _, m := range s.balancers {
-		m.config = recipe + "gossip: %s\nstore: %q\nadmin: { listen: %q }\n%s"
+		m.config = recipe
 		if balancers == 1 {
 			m.gossip = ""
 		}
@@ -137,12 +147,12 @@ func (s *tenantSite) restart(t *testing.T) {
 	s.boot(t)
 }
 
-func TestTenantsKeepTheirRegistry(t *testing.T) {
+func TestTenantsInRoomsKeepTheirRegistry(t *testing.T) {
 	t.Parallel()
 	for _, balancers := range []int{1, 3} {
 		t.Run(fmt.Sprint(balancers, " balancers"), func(t *testing.T) {
 			t.Parallel()
-			s := newTenantSite(t, balancers)
+			s := newTenantSite(t, balancers, roomsRecipe(t))
 			s.writeAndCheck(t, "at first", 20)
 
 			failed := s.registries[0]
@@ -174,4 +184,60 @@ func TestTenantsKeepTheirRegistry(t *testing.T) {
 			s.writeAndCheck(t, "after a restart", 50)
 		})
 	}
+}
+
+// remap follows the manual's steps for adding a shard. The balancers switch one by one, and all must find all blobs in between.
+func (s *tenantSite) remap(t *testing.T, recipe, nodes string, tenants int) {
+	var list []string
+	for _, r := range s.registries {
+		list = append(list, r.tenants()...)
+	}
+	dir := files(t.TempDir())
+	keys := dir.write(t, "tenants.txt", []byte(strings.Join(list, "\n")))
+	draft := *s.balancers[0]
+	draft.state = t.TempDir()
+	draft.nodes = nodes
+	draft.config = recipe
+	recipe += s.balancers[0].must(t, "keys", "compare", keys, draft.write(t), "--pins")
+	draft.config = recipe
+	s.balancers[0].must(t, "keys", "compare", keys, draft.write(t))
+	for _, m := range s.balancers {
+		m.nodes = nodes
+		m.config = recipe
+		m.write(t)
+		if _, stderr, code := m.roost(t, "reload"); code != 1 || !strings.Contains(stderr, "% of the tenants") {
+			t.Fatalf("a reload without --remap exits with %d: %s\nwant 1, and the share of tenants", code, stderr)
+		}
+		m.must(t, "reload", "--remap")
+		s.writeAndCheck(t, "after the switch of "+m.name, tenants)
+	}
+}
+
+func TestRegistriesSwitchToDataAndGetAFourthShard(t *testing.T) {
+	t.Parallel()
+	s := newTenantSite(t, 3, roomsRecipe(t))
+	s.writeAndCheck(t, "at first", 20)
+	s.remap(t, dataRecipe(t), s.balancers[0].nodes, 20)
+	s.writeAndCheck(t, "with three shards", 30)
+
+	added := s.registries[3]
+	four := strings.Replace(s.balancers[0].config, "[ a, b, c ]", "[ a, b, c, d ]", 1)
+	s.remap(t, four, s.balancers[0].nodes+",d="+added.addr, 30)
+	s.writeAndCheck(t, "with four shards", 60)
+	if len(added.tenants()) == 0 {
+		t.Error("the new registry got none of 30 new tenants")
+	}
+
+	added.kill()
+	for _, m := range s.balancers {
+		m.kill()
+		m.state = shortDir(t)
+	}
+	s.boot(t)
+	if tenant := added.tenants()[0]; s.push(tenant) == nil {
+		t.Fatalf("%s could push while its registry was down", tenant)
+	}
+	added.start(t)
+	s.awaitNode(t, added.name, true)
+	s.writeAndCheck(t, "after the loss of all state", 60)
 }

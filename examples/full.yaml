@@ -131,6 +131,7 @@ routes:
       text: '{"moved":"{node.address}","else":"{balancer}"}'
       when: move # start
       balancer: "lb.example.com:8080"
+  - { name: registry, match: { listener: web, path: /v2/* }, key: "path[1]", pool: tenants }
   - name: rooms
     key:
       - from: "jwt:org.id"
@@ -155,7 +156,7 @@ pools:
       - { name: n2, address: "10.0.0.12:8080", weight: 2, zone: a, drain: false }
       - "n3=app.internal:8080*0.5"
       - "unix:/run/app.sock"
-    keeps: rooms # cache, sessions, conversations; chooses the defaults of spread, remember and owner
+    keeps: rooms # cache, sessions, conversations, data; chooses the defaults of spread, remember and owner
     placement: balanced # by_name: balancers agree without a cluster; not where rooms move in steps
     max_nodes: off # or 3, for a cache: no key uses more nodes, however hot it is
     homes: 3
@@ -202,6 +203,10 @@ pools:
     pins:
       billing/report: { homes: 4 }
       vip: { nodes: [ n2, "10.0.0.11:8080" ] }
+  tenants:
+    nodes: [ "a=10.0.0.31:5000", "b=10.0.0.32:5000", "c=10.0.0.33:5000" ]
+    keeps: data
+    shards: [ a, b ] # tenants are hashed over these names; c gets only pinned ones
   fleet:
     ports: { mqtt: 1883, web: 8080 } # apply to every node
     nodes: [ 10.0.1.1, { address: 10.0.1.2, ports: { web: 8081 }, public: b2.example.com } ]

@@ -83,6 +83,7 @@ func notRendered() []exemption {
 		{reason: "a note declines the whole key", paths: "Routes.Keys.Lookup.* " + under("Routes.Keys.Ops", "End Verify Token.*")},
 		{reason: "a value with such a part is an error, or declined as a whole", paths: under(headerValues, "Ops.Index Ops.End Ops.Field Ops.Token.* Ops.Verify")},
 		{reason: "a note declines the whole redirect", paths: "Routes.Redirect.* Pools.Intent.Nodes.Public"},
+		{reason: "a pool that keeps data is an error", paths: "Pools.Intent.Shards"},
 		{reason: "a note declines all pins", paths: "Pools.Intent.Pins.*"},
 		{reason: "a note declines the whole pool, by Cert", paths: "Pools.Settings.TLS.Key"},
 		{reason: "a digest of the other TLS settings", paths: "Pools.Settings.TLS.ID"},
@@ -126,6 +127,7 @@ func notInExplain() []exemption {
 			"MaxBody BodyTimeout SendTimeout MinBodyRate Forwarded Via Upgrades DebugHeader") + " " + under("Pools.Settings",
 			`Protocol SendProxy TLS TLS.* Source AllowLinkLocal ConnectTimeout HeadTimeout BodyTimeout IdleConns IdleTimeout
 			MaxTries ReplayBody RetryOn503 RetryOnTimeout QueueLen QueueTimeout Moves.*`)},
+		{reason: "valid only together with keeps: data; the tests of package explain cover that", paths: "Pools.Intent.Shards"},
 		{reason: "only delays the choice of a node", paths: "Pools.Settings.BufferBody"},
 		{reason: "applies only to nodes under load", paths: "Pools.Settings.Concurrency"},
 		{reason: "shapes the redirect after the node is chosen", paths: "Routes.Redirect Pools.Intent.Nodes.Public " +

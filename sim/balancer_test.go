@@ -151,6 +151,7 @@ func (b *balancer) boot() {
 	for _, id := range slices.Sorted(maps.Keys(b.disk.tables)) {
 		o.Tables = append(o.Tables, b.disk.tables[id])
 	}
+	o.KeepsData = sim.tenancy != nil
 	o.SavedPeers = b.disk.peers
 	if b.store != nil {
 		o.Store = b.store.id
@@ -199,6 +200,9 @@ func (b *balancer) boot() {
 	}
 	if sim.fleet != nil {
 		sim.fleet.balancerBooted(b)
+	}
+	if sim.tenancy != nil {
+		sim.tenancy.balancerBooted(b)
 	}
 }
 
@@ -253,6 +257,9 @@ func (b *balancer) configure() {
 	if b.sim.strict {
 		makeStrict(c)
 	}
+	if b.sim.tenancy != nil {
+		b.sim.tenancy.adapt(c)
+	}
 	b.sim.check.noteDrains(b)
 	b.step(control.Configured{Config: c})
 }
@@ -271,6 +278,9 @@ func (b *balancer) step(e control.Event) {
 			b.sim.check.checkSnapshot(b, e, a.Snapshot)
 			if b.sim.fleet != nil {
 				b.sim.fleet.checkOwners(b, a.Snapshot)
+			}
+			if b.sim.tenancy != nil {
+				b.sim.tenancy.checkNodes(b, a.Snapshot.Pool(devices))
 			}
 			b.snap = a.Snapshot
 		case control.Keep:

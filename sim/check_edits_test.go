@@ -99,7 +99,7 @@ func (c *checker) noteOffer(b *balancer, e control.Event) {
 func (c *checker) checkAddresses(b *balancer, was, is *core.PoolView) {
 	offeredAt := c.records[b.id].offeredAt
 	waited := offeredAt != 0 && c.sim.now.Sub(offeredAt) >= longestHold
-	if was.Table == is.Table || waited || !slices.Contains(c.sim.pools(), is.ID) || is.Table.Epoch.Leader == b.member.Incarnation {
+	if was.Table == is.Table || is.Table.Sharded || waited || !slices.Contains(c.sim.pools(), is.ID) || is.Table.Epoch.Leader == b.member.Incarnation {
 		return
 	}
 	for ref, n := range is.Nodes {

@@ -194,7 +194,9 @@ func (c *checker) checkStep(b *balancer) {
 		return
 	}
 	for i := range b.snap.Pools {
-		if p := &b.snap.Pools[i]; p.Table.Digest != m.Tables[p.ID] && !b.awaitsFirstTable(p) {
+		p := &b.snap.Pools[i]
+		buildsItsOwn := p.Table.Sharded || b.awaitsFirstTable(p)
+		if p.Table.Digest != m.Tables[p.ID] && !buildsItsOwn {
 			c.fail("%s routes pool %s with table %s, want %s from its manifest", b.id, p.ID, p.Table.Digest, m.Tables[p.ID])
 		}
 	}

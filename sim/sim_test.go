@@ -89,6 +89,7 @@ func TestSameSeedIsDeterministic(t *testing.T) {
 	testDigests(t, RunOutages)
 	testDigests(t, RunStoreOutages)
 	testDigests(t, RunPairs)
+	testDigests(t, RunData)
 }
 
 func testDigests(t *testing.T, run history) {

@@ -24,6 +24,7 @@ type simulation struct {
 	stores       []*sharedStore // empty without a shared store
 	clients      []*client
 	fleet        *fleet        // nil: there are no long connections
+	tenancy      *tenancy      // nil unless a pool keeps data
 	strict       bool          // owners are strict, in a history without a fleet
 	cut          [][]int       // number of faults that block messages, by source and destination site
 	loss         float64       // of messages between balancers

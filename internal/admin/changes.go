@@ -97,9 +97,8 @@ func (r *router) changeRoutes() {
 		}) (*answerWithETag[api.Changed], error) {
 			pin := core.PinIntent{Key: in.Body.Key, Nodes: in.Body.Nodes, Homes: in.Body.Homes}
 			done, err := r.change(ctx, in.ChangeParams, core.SetPin{Pool: in.Pool, Pin: pin})
-			if err == nil && r.options.Key != nil {
-				key, _ := r.options.Key(in.Pool, pin.Key) // fails only for a pool of another balancer, whose routes are unknown
-				done.Body.Warning = key.Warning
+			if err == nil {
+				done.Body.Warning = r.pinWarning(in.Pool, pin.Key)
 			}
 			return done, err
 		})

@@ -80,6 +80,7 @@ type Options struct {
 	ServiceLogs    func(ctx context.Context, id core.ServiceID, lines int, follow bool, to io.Writer) error
 
 	Reload func(ctx context.Context, by string, dry bool) api.Reload // by is "api"
+	Remap  func(ctx context.Context, dry bool) api.Reload            // like Reload, but tenants may get other nodes
 	// Upgrade starts the new binary. If it returns an error, the old process keeps serving. It is
 	// available only over the unix socket, whose users can run the binary anyway.
 	Upgrade func(context.Context) (api.Upgrade, error)

@@ -28,7 +28,11 @@ func (r *router) processRoutes() {
 	add(r, http.MethodPost, "/reload", "reload", "Reload the configuration", r.options.Reload != nil, nil,
 		func(ctx context.Context, in *struct {
 			DryRun bool `query:"dry_run" doc:"only report what would change"`
+			Remap  bool `query:"remap" doc:"accept a change that gives the tenants of a pool that keeps data other nodes"`
 		}) (*answer[api.Reload], error) {
+			if in.Remap && r.options.Remap != nil {
+				return &answer[api.Reload]{r.options.Remap(ctx, in.DryRun)}, nil
+			}
 			return &answer[api.Reload]{r.options.Reload(ctx, "api", in.DryRun)}, nil
 		}, func(op *huma.Operation, _ *operation) {
 			op.Description = "An invalid configuration is not an HTTP error: the response has ok set to false and lists all problems in errors. Nothing is changed."

@@ -50,8 +50,10 @@ func checkCommand() *cobra.Command {
 			return &failure{code: exitFail}
 		}
 		if output == "text" && !services {
-			if note := config.GuessNote(cfg); note != "" {
-				fmt.Fprintf(cmd.ErrOrStderr(), "%s: note: %s\n", args[0], note)
+			for _, note := range []string{config.GuessNote(cfg), config.BestEffortNote(cfg)} {
+				if note != "" {
+					fmt.Fprintf(cmd.ErrOrStderr(), "%s: note: %s\n", args[0], note)
+				}
 			}
 		}
 		if effective {

@@ -21,7 +21,7 @@ func keysCommand() *cobra.Command {
 		Use:   "keys",
 		Short: "Show the nodes of a key, or pin it to others",
 		Long: "Keys shows the pinned keys. All other keys follow the table; 'roost keys where' shows their nodes.\n" +
-			"A pin overrides the table, and survives restarts.",
+			"A pin overrides the table, and survives restarts. A pin by command is lost with the last copy of the balancers' state.",
 		Example: "  roost keys where /billing/report\n" +
 			"  roost keys pin /billing/report b c\n" +
 			"  roost keys pin /billing/report --homes 10\n" +
@@ -32,7 +32,7 @@ func keysCommand() *cobra.Command {
 	o.registerPool(cmd, cmd.PersistentFlags())
 	cmd.RunE = o.inPool(o.listPins)
 	ls := &cobra.Command{Use: "ls", Short: "Show pinned keys", Args: arguments(0, 0), RunE: o.inPool(o.listPins)}
-	cmd.AddCommand(ls, where(&o), pin(&o), unpin(&o))
+	cmd.AddCommand(ls, where(&o), pin(&o), unpin(&o), compareCommand(&o))
 	return cmd
 }
 

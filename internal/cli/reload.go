@@ -77,7 +77,7 @@ func showConfig(w io.Writer, conf *api.Config, overrides []overridden) error {
 
 func reloadCommand() *cobra.Command {
 	var o online
-	var dry bool
+	var dry, remap bool
 	var timeout time.Duration
 	cmd := &cobra.Command{
 		Use:   "reload",
@@ -86,15 +86,22 @@ func reloadCommand() *cobra.Command {
 			"If the configuration has errors, nothing changes: they are shown as by 'roost check', and the exit code is 1.\n" +
 			"It also waits for a changed service that overlaps or has several instances. If it fails, the exit code is 1, and after\n" +
 			"--timeout it is 3. If versions overlap, the previous one then keeps serving.\n" +
-			"A balancer that was started with flags rereads the files that they name, such as certificates.",
+			"A balancer that was started with flags rereads the files that they name, such as certificates.\n" +
+			"A change that gives the tenants of a pool that keeps data other nodes is an error, unless you add --remap. Either way,\n" +
+			"their share is shown. 'roost keys compare' lists them.",
 		Example: "  roost reload --dry-run\n  roost reload",
 		Args:    arguments(0, 0),
 	}
 	o.register(cmd.Flags())
 	cmd.Flags().BoolVar(&dry, "dry-run", false, "only show what would change")
+	cmd.Flags().BoolVar(&remap, "remap", false, "accept that tenants of a pool that keeps data get other nodes; their data is not copied")
 	cmd.Flags().DurationVar(&timeout, "timeout", defaultServiceWait, "how long to wait for the new versions of services")
 	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, _ []string) error {
-		r, err := c.Reload(cmd.Context(), dry)
+		reload := c.Reload
+		if remap {
+			reload = c.Remap
+		}
+		r, err := reload(cmd.Context(), dry)
 		var p *client.Problem
 		if errors.As(err, &p) && len(p.Problem.Errors) > 0 {
 			r = &api.Reload{Errors: p.Problem.Errors}

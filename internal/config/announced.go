@@ -74,6 +74,9 @@ func (r *announceDraft) readPool(d *decoder, v value) {
 	if p.conf.Ports != nil || p.conf.Health.Port != "" {
 		d.fail(v, CodeConflict, "leave ports and health.port out", "an announced service has only the port that its agent announces")
 	}
+	if p.conf.Settings.Keeps == core.KeepsData {
+		d.fail(p.keeps, CodeConflict, "write a pool, and give its name to 'roost agent --pool'", "announced services cannot keep data")
+	}
 	r.conf.KeyDecides = p.keyDecides()
 	r.conf.Written = p.written
 	p.applyKeeps(d, core.KeepsCache)

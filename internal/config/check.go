@@ -25,6 +25,7 @@ func (d *decoder) config(root *yaml.Node) (*core.Config, Diagnostics) {
 	d.resolveKeeps(f)
 	f.findSharedCookies()
 	d.checkFallbacks(f)
+	d.checkUsesOfData(f)
 	d.findServices(f)
 	f.compileRates()
 	d.bind(f)

@@ -17,9 +17,9 @@ type keepsValues struct {
 }
 
 func (p *poolDraft) keepsSetting(d *decoder) setting {
-	s := choice(d, "keeps", "", []string{"cache", "sessions", "conversations", "rooms"},
-		[]core.Keeps{core.KeepsCache, core.KeepsSessions, core.KeepsConversations, core.KeepsRooms}, &p.conf.Settings.Keeps,
-		"What the nodes keep for a key, which decides when a key may leave its node; see [What a pool keeps](guide/keys.md#what-a-pool-keeps). It chooses the defaults of `spread`, `remember` and `owner`, and for `conversations` those of the timeouts, the queue and the health checks. By default a pool keeps `sessions` if its first key is a cookie, `conversations` if its keys include `conversation`, and `rooms` if it has an `owner`. Otherwise it keeps a `cache`. It also does if it sets `owner: none`, `spread: true` or `remember: off`. Routes without a `key` do not count.")
+	s := choice(d, "keeps", "", []string{"cache", "sessions", "conversations", "rooms", "data"},
+		[]core.Keeps{core.KeepsCache, core.KeepsSessions, core.KeepsConversations, core.KeepsRooms, core.KeepsData}, &p.conf.Settings.Keeps,
+		"What the nodes keep for a key, which decides when a key may leave its node; see [What a pool keeps](guide/keys.md#what-a-pool-keeps). It chooses the defaults of `spread`, `remember` and `owner`, and for `conversations` those of the timeouts, the queue and the health checks. With `data`, a key never leaves its node, and the pool needs `shards`. By default a pool keeps `sessions` if its first key is a cookie, `conversations` if its keys include `conversation`, and `rooms` if it has an `owner`. Otherwise it keeps a `cache`. It also does if it sets `owner: none`, `spread: true` or `remember: off`. Routes without a `key` do not count.")
 	read := s.reader()
 	s.nested = true
 	s.read = func(v value) {
@@ -31,12 +31,12 @@ func (p *poolDraft) keepsSetting(d *decoder) setting {
 	return s
 }
 
-// ownerForRooms gives the owner setting the default of a pool that keeps rooms.
+// ownerForRooms gives the owner setting the default of a pool that keeps rooms or data.
 func (p *poolDraft) ownerForRooms(s setting) setting {
 	read := s.reader()
 	s.read = func(v value) {
 		read(v)
-		if v.preset && p.conf.Settings.Keeps == core.KeepsRooms {
+		if keeps := p.conf.Settings.Keeps; v.preset && (keeps == core.KeepsRooms || keeps == core.KeepsData) {
 			p.conf.Intent.Policy.Owner = core.Available
 			v.setEffective("available")
 		}

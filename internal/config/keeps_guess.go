@@ -58,4 +58,4 @@ func GuessNote(cfg *core.Config) string {
 }
 
 // GuessAdvice says what to write in a pool with GuessedCache.
-const GuessAdvice = "write keeps: cache to confirm that, keeps: sessions for logins, or keeps: rooms for stored data"
+const GuessAdvice = "write keeps: cache to confirm that, keeps: sessions for logins, or keeps: data for stored data"

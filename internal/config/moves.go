@@ -28,6 +28,11 @@ func (p *poolDraft) readMoves(d *decoder, v value) {
 			d.fail(v, CodeConflict, "write owner: available, or leave it out", "moves apply only to a pool with an owner")
 		}
 		return
+	case p.conf.Settings.Keeps == core.KeepsData:
+		if v.written() {
+			d.fail(v, CodeConflict, "leave it out", "the keys of a pool that keeps data never move")
+		}
+		return
 	case !v.written() && p.conf.Service != "":
 		v.setEffective(off)
 		return

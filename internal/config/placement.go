@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"slices"
 
 	"roost/internal/core"
 	"roost/internal/traffic/route"
@@ -9,7 +10,7 @@ import (
 
 // placementValues holds the settings that decide which nodes a key may have.
 type placementValues struct {
-	placement, maxNodes value
+	placement, maxNodes, shards value
 }
 
 func (p *poolDraft) placementSetting(d *decoder) setting {
@@ -63,6 +64,9 @@ func (p *poolDraft) checkMaxNodes(d *decoder) {
 
 // checkPins warns about each pin that no request can match.
 func (d *decoder) checkPins(f *configDraft) {
+	if !slices.ContainsFunc(f.pools, func(p *poolDraft) bool { return len(p.pinKeys) > 0 }) {
+		return
+	}
 	routesTo := map[core.PoolID][]*core.Route{}
 	for _, r := range f.routes {
 		if r.answer == "" {

@@ -115,6 +115,7 @@ func (p *poolReader) settings(d *decoder) []setting {
 			p.broken = d.found.count(Error) > before || (p.ports.written() && d.hasErrorIn(p.ports))
 		}, doc: "The nodes that requests go to. Each is `[NAME=]ADDRESS[*WEIGHT]`, such as `10.0.0.11:8080`, `[2001:db8::1]:80`, `unix:/run/app.sock` or `big=app.internal:80*2`, or a block. Host names are resolved again regularly. An entry can also name a discovery source, such as `dns:api.internal:8080`, `srv:_http._tcp.api.internal`, `docker:app=api`, `consul:api` or `kubernetes:default/api:http`; see [Node sources](guide/node-sources.md)."},
 		p.keepsSetting(d),
+		p.shardsSetting(d),
 		p.placementSetting(d),
 		p.maxNodesSetting(d),
 		d.count("homes", strconv.Itoa(core.DefaultHomes), 1, core.MaxHomes, &p.homes, "The number of homes of each key. Requests go to the first home, and to the next ones when that is at its limit; a hot key gets more. With three, a key that grows or loses its first home always goes to the same next node. Spreading every key over three nodes from the start would cause 2.6 times as many cold starts."),
@@ -212,6 +213,7 @@ func (p *poolReader) read(d *decoder, v value) {
 	s.AllowLinkLocal = p.linkLocal
 	p.conf.Health.AllowLinkLocal = p.linkLocal
 	p.checkPlacement(d)
+	p.checkData(d)
 }
 
 // checkSchemes checks that the schemes of nodes written as URLs match the pool's TLS setting.
@@ -377,7 +379,7 @@ func (p *poolDraft) readNode(d *decoder, v value) {
 
 // readPins declares the settings of pins.
 func (p *poolDraft) readPins(d *decoder, v value) {
-	d.eachEntry(v, "KEY", maxPins, func(key, v value) {
+	d.eachEntry(v, "KEY", MaxPins, func(key, v value) {
 		if strings.HasSuffix(key.n.Value, "*") {
 			d.warn(key, CodePattern, "pin each key, or choose a key for the route that these requests share", "this * is compared literally")
 		}
@@ -412,6 +414,8 @@ func (p *poolDraft) readPins(d *decoder, v value) {
 			return
 		}
 		switch {
+		case p.conf.Settings.Keeps == core.KeepsData && len(pin.Nodes) != 1:
+			d.fail(key, CodeConflict, "write nodes: [ NAME ]", "the pool keeps data, so a pin must name exactly one node")
 		case key.n.Value == "" || len(key.n.Value) > core.MaxKey:
 			d.fail(key, CodeValue, "", "a key must have 1 to %d bytes", core.MaxKey)
 		case len(pin.Nodes) == 0 && homes == 0:
@@ -429,11 +433,11 @@ const (
 	// maxPinHomes limits the homes of a pinned key. A key that keeps 64 nodes busy should have its
 	// own pool.
 	maxPinHomes = 64
-	// maxPins limits the pins of a pool. Placing more keys by hand calls for another pool.
-	maxPins = 10_000
+	// MaxPins limits the pins of a pool. Placing more keys by hand calls for another pool.
+	MaxPins = 10_000
 )
 
-// nodeID returns the ID of the node that a pin names. Nodes must be read before pins.
+// nodeID returns the ID of the node that a pin or a shard names. Nodes and keeps must be read before.
 func (p *poolDraft) nodeID(d *decoder, v value, id string) core.NodeID {
 	var known []string
 	if at := slices.IndexFunc(p.services, func(s *serviceDraft) bool { return s.conf.ID == p.conf.Service }); at >= 0 {
@@ -455,7 +459,8 @@ func (p *poolDraft) nodeID(d *decoder, v value, id string) core.NodeID {
 	if p.broken {
 		return ""
 	}
-	if len(p.conf.Sources) > 0 {
+	hasOnlyAgents := p.conf.Settings.Keeps == core.KeepsData && len(p.conf.Intent.Nodes) == 0
+	if len(p.conf.Sources) > 0 || hasOnlyAgents {
 		return core.NodeID(id) // a node source may list it later
 	}
 	for i := range p.conf.Intent.Nodes {

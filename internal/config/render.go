@@ -171,6 +171,8 @@ func (d *decoder) checkRendered(f *configDraft, l *listenerDraft) {
 		switch p := f.pools[r.rt.Pool]; {
 		case r.rt.Redirect != nil:
 			refuse(r.redirect, "redirect_to_node")
+		case p.conf.KeepsData():
+			refuse(p.keeps, "keeps: data")
 		case p.conf.Intent.Policy.Owner == core.Strict:
 			refuse(p.owner, "strict")
 		case p.conf.Intent.Policy.Owner == core.Available && r.rt.Port != "":

@@ -210,7 +210,7 @@ func TestSchemaDescribesEverySetting(t *testing.T) {
 		}
 	}
 	for name, want := range map[string]string{
-		"pools.NAME.keeps":              "[cache sessions conversations rooms]",
+		"pools.NAME.keeps":              "[cache sessions conversations rooms data]",
 		"pools.NAME.spread":             "[true false]",
 		"pools.NAME.remember":           "[off]",
 		"pools.NAME.health.min_version": "[]",

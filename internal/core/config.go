@@ -259,14 +259,6 @@ type Pool struct {
 	// only nodes that passed this balancer's rules, regardless of which nodes other balancers list.
 	Announced bool `setting:"-"`
 
-	// intent.Merge sets these fields from the pool's listings.
-	Exact   bool          `setting:"-"` // a listing is exact
-	Central bool          `setting:"-"` // a listing is from a registry that all balancers share
-	Unready []UnreadyNode `setting:"-"` // listed, but not in Intent
-
-	Ports     map[string]uint16 `setting:"ports"` // named ports for nodes that do not define their own
-	UsedPorts []string          `setting:"-"`     // ports that routes and health checks use, sorted; nodes lacking one are left out
-
 	// SlowStartWritten is set if Health.SlowStart is not a default, and so applies to every node that
 	// starts. Releases do not tell the two apart, so it is not in the digest.
 	SlowStartWritten bool `setting:"-"`
@@ -276,6 +268,14 @@ type Pool struct {
 
 	// FollowsLoad is set if Service has a varying number of instances, and some requests may go to any of them.
 	FollowsLoad bool `setting:"-"`
+
+	// intent.Merge sets these fields from the pool's listings.
+	Exact   bool          `setting:"-"` // a listing is exact
+	Central bool          `setting:"-"` // a listing is from a registry that all balancers share
+	Unready []UnreadyNode `setting:"-"` // listed, but not in Intent
+
+	Ports     map[string]uint16 `setting:"ports"` // named ports for nodes that do not define their own
+	UsedPorts []string          `setting:"-"`     // ports that routes and health checks use, sorted; nodes lacking one are left out
 
 	RoutedPorts []string `setting:"-"` // ports that routes use, with "" for the nodes' main address
 
@@ -327,9 +327,10 @@ func (c PoolCookie) Name() (name [14]byte) {
 
 // PoolSettings holds the settings of a pool that the request path uses.
 type PoolSettings struct {
-	Keeps          Keeps         `setting:"keeps,words=cache|sessions|conversations|rooms"`
+	Keeps          Keeps         `setting:"keeps,words=cache|sessions|conversations|rooms|data"`
 	Protocol       NodeProtocol  `setting:"protocol,words=auto|http1|h2c"`
 	SendProxy      uint8         `setting:"send_proxy,words=off|v1|v2"` // version of the PROXY header sent to nodes; 0 for none
+	MaxNodes       uint8         `setting:"max_nodes,zero=off"`         // the most nodes that one key uses; 0 for no limit. See PoolView.LimitsKeys
 	PoolCookie     PoolCookie    `setting:"-"`                          // 0 unless another pool sets its routes' cookie too
 	ConnectTimeout time.Duration `setting:"limits.connect_timeout"`
 	HeadTimeout    time.Duration `setting:"limits.head_timeout"` // maximum time from the end of the request to the response head
@@ -357,7 +358,6 @@ type PoolSettings struct {
 	// KeepsClients keeps an HTTP request whose key is the client's address on one node, whatever the load.
 	KeepsClients bool    `setting:"-"`
 	NewKeys      NewKeys `setting:"new_keys"`
-	MaxNodes     uint8   `setting:"max_nodes,zero=off"` // the most nodes that one key uses; 0 for no limit. See PoolView.LimitsKeys
 
 	TLS      *NodeTLS      `setting:"tls,custom"` // nil for cleartext
 	Moves    MoveSettings  `setting:"moves,custom"`

@@ -11,9 +11,16 @@ const (
 	KeepsSessions                   // a key moves only if its node is gone
 	KeepsConversations              // a new key takes an idle node, and rarely moves
 	KeepsRooms                      // a key has one owner on all balancers
+	KeepsData                       // a key has one node, and never uses another
 )
 
-func (k Keeps) String() string { return [...]string{"cache", "sessions", "conversations", "rooms"}[k] }
+func (k Keeps) String() string {
+	return [...]string{"cache", "sessions", "conversations", "rooms", "data"}[k]
+}
+
+// KeepsData reports whether only the shards and the pins of p decide the node of a key. It also holds for the pool of
+// another balancer, whose Settings are unknown.
+func (p *Pool) KeepsData() bool { return len(p.Intent.Shards) > 0 }
 
 // PoolBasis holds the settings of a pool before its key implied what it keeps. Earlier releases
 // derive nothing from the key, so the cluster digest covers these settings.

@@ -46,5 +46,6 @@ const CauseAgent = "agent"
 // ReasonUnlisted is the NodeStatus.Reason of an awaited node that its source does not list at all.
 const ReasonUnlisted = "no longer listed"
 
-// IsAwaited reports whether a node of a merged pool comes from Listing.Awaited.
+// IsAwaited reports whether a node of a merged pool comes from Listing.Awaited, or is absent from a pool that
+// keeps data.
 func (n *Node) IsAwaited() bool { return n.Addr == "" }

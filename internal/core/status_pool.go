@@ -1,6 +1,7 @@
 package core
 
 import (
+	"slices"
 	"time"
 )
 
@@ -27,12 +28,11 @@ type PoolStatus struct {
 	Fallback PoolID `json:"fallback,omitempty"`
 
 	// NotReady lists the pods, containers and instances that their source reports as not ready, and those that it no longer
-	// lists while their groups wait. They are not nodes of the pool, and their AdminState is not_ready.
+	// lists while their groups or tenants wait. They are not nodes of the pool, and their AdminState is not_ready.
 	NotReady []NodeStatus `json:"not_ready,omitempty"`
 
-	Keeps string `json:"keeps,omitempty"` // cache, sessions, conversations or rooms
-	// KeepsGuessed is set if the pool keeps a cache only by default, although its key is not a path, URL or host.
-	KeepsGuessed bool `json:"keeps_guessed,omitempty"`
+	Keeps string      `json:"keeps,omitempty"` // cache, sessions, conversations, rooms or data
+	Data  *DataStatus `json:"data,omitempty"`  // set if the pool keeps data
 	// FirstHome is the share of the last ten seconds' requests with a key that went to its first home, estimated from a
 	// sample. It is nil if there were none, and in pools that do not keep a cache.
 	FirstHome *float64 `json:"first_home,omitempty"`
@@ -47,6 +47,8 @@ type PoolStatus struct {
 	CheckFailure CheckFailure `json:"check_failure,omitempty"`
 	// MustPass is the setting health.must_pass. Unhealthy nodes are then normal, while one is healthy.
 	MustPass bool `json:"must_pass,omitempty"`
+	// KeepsGuessed is set if the pool keeps a cache only by default, although its key is not a path, URL or host.
+	KeepsGuessed bool `json:"keeps_guessed,omitempty"`
 
 	CameHome *CameHome `json:"came_home,omitempty"` // last ten seconds; nil if no key was seen twice
 
@@ -58,10 +60,26 @@ type PoolStatus struct {
 
 	Moves    *MovesStatus `json:"moves,omitempty"`    // set if connections follow their key's owner
 	Strict   bool         `json:"strict,omitempty"`   // ownership is strict
-	Minority bool         `json:"minority,omitempty"` // ownership is strict, and this side of a partition refuses keys
+	Minority bool         `json:"minority,omitempty"` // keys are refused: by the minority with strict owners, or for lack of pins
 
 	ListedHomes int `json:"listed_homes,omitempty"` // configured number of homes, if an edit overrides it
 	BeatenPins  int `json:"beaten_pins,omitempty"`  // configured pins that edits override
+}
+
+// DataStatus names the nodes that have keys in a pool that keeps data. Both lists are sorted.
+type DataStatus struct {
+	Shards      []NodeID `json:"shards"`
+	PinnedNodes []NodeID `json:"pinned_nodes,omitempty"`
+}
+
+// HasKeys reports whether some keys can be served only by the given node. It is false if d is nil.
+func (d *DataStatus) HasKeys(id NodeID) bool {
+	if d == nil {
+		return false
+	}
+	_, isShard := slices.BinarySearch(d.Shards, id)
+	_, isPinned := slices.BinarySearch(d.PinnedNodes, id)
+	return isShard || isPinned
 }
 
 // Held describes the hold that determines a node's admin state.
@@ -155,6 +173,8 @@ type MovesStatus struct {
 	// stable.
 	Paused   bool `json:"paused"`
 	WhenIdle bool `json:"when_idle,omitempty"` // keys in use stay on their nodes
+	// StoresData is set if keys count as in use for so long that they must have stored data.
+	StoresData bool `json:"stores_data,omitempty"`
 	// Saturated is set if the pool has too many groups to keep sleeping and new ones apart.
 	Saturated bool `json:"saturated,omitempty"`
 

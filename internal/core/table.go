@@ -149,14 +149,16 @@ type Table struct {
 	Policy   Policy
 	Roster   []RosterNode
 	SlotBits uint8
+	Sharded  bool    // Hash is the ShardHash, so the order of a key ends after its first home
 	Pages    []*Page // nil after SetRows; use Row to read rows
 	Digest   Digest  // digest of all fields above except Epoch
 	// Stride holds at most MaxStrides strides that are coprime to RingLen. Past its row, a Walk
 	// uses one of them to visit every node of the ring once.
 	Stride []uint32
 	// Ring holds the nodes with a weight in the order of their names, if the table places by name. Otherwise
-	// it is nil, and the ring is the roster, whose order and length depend on the pool's history.
-	Ring []NodeRef
+	// it is nil, and the ring is the roster, whose order and length depend on the pool's history. A pointer keeps
+	// the struct in a smaller size class.
+	Ring *[]NodeRef
 
 	// These fields replace Pages; see SetRows.
 	rows      []Row
@@ -171,13 +173,32 @@ func ByNameHash() Hash {
 	return Hash{Algo: SipHash13, Key: [16]byte([]byte("roost by name v1"))}
 }
 
-// PlacesByName reports whether the table has the ByNameHash.
-func (t *Table) PlacesByName() bool { return t.Hash == ByNameHash() }
+// ShardHash is like ByNameHash, for the tables of pools that keep data.
+func ShardHash() Hash {
+	return Hash{Algo: SipHash13, Key: [16]byte([]byte("roost shards v1."))}
+}
+
+// PlacesByName reports whether the table has no history, because it has the ByNameHash or the ShardHash.
+func (t *Table) PlacesByName() bool { return t.Hash == ByNameHash() || t.Hash == ShardHash() }
+
+// Shards returns the sorted names of the nodes that have slots in a Sharded table, and nil for another table.
+func (t *Table) Shards() (ids []NodeID) {
+	if !t.Sharded {
+		return nil
+	}
+	for ref, slots := range t.HomeSlots() {
+		if slots > 0 {
+			ids = append(ids, t.Roster[ref].ID)
+		}
+	}
+	slices.Sort(ids)
+	return ids
+}
 
 // RingLen returns the number of nodes in the ring, through which the order of a key continues after its row.
 func (t *Table) RingLen() int {
 	if t.Ring != nil {
-		return len(t.Ring)
+		return len(*t.Ring)
 	}
 	return len(t.Roster)
 }
@@ -185,7 +206,7 @@ func (t *Table) RingLen() int {
 // RingAt returns the node at a position of the ring.
 func (t *Table) RingAt(i uint32) NodeRef {
 	if t.Ring != nil {
-		return t.Ring[i]
+		return (*t.Ring)[i]
 	}
 	return NodeRef(i)
 }
@@ -295,7 +316,8 @@ func (p *Page) find(k KeyHash) *Exception {
 
 // Walk iterates over a key's candidate nodes in order: the homes of its exception or slot, the rest
 // of the slot's row, and then every node of the ring once. The start and the coprime stride of
-// that last pass depend on the slot. A node may be yielded up to three times.
+// that last pass depend on the slot. A node may be yielded up to three times. In a Sharded table,
+// the key's one home is its only candidate.
 //
 // The zero Walk is not usable; get one from Table.Walk. A Walk is a plain value and does not
 // allocate.
@@ -334,6 +356,9 @@ func (w *Walk) Next() (ref NodeRef, isHome bool) {
 		if r != NoNode {
 			return r, true
 		}
+	}
+	if w.t.Sharded {
+		return NoNode, false
 	}
 	// start is the position of the row in the walk. Without an exception, the homes just yielded
 	// are the first entries of the row.
@@ -421,6 +446,13 @@ func (t *Table) Homes(dead *Liveness, k KeyHash, dst []NodeRef) []NodeRef {
 	return dst
 }
 
+// FirstHome returns the first candidate of a key in any state, or NoNode if the table has no nodes.
+func (t *Table) FirstHome(k KeyHash) NodeRef {
+	w := t.Walk(k)
+	ref, _ := w.Next()
+	return ref
+}
+
 // Owner returns the key's single owner, given the agreed dead nodes. It returns NoNode if no node
 // can serve the key.
 func (t *Table) Owner(dead *Liveness, k KeyHash) NodeRef {
@@ -434,6 +466,7 @@ func (t *Table) Owner(dead *Liveness, k KeyHash) NodeRef {
 // SlotOwner returns the owner of a slot's keys that have no exception.
 func (t *Table) SlotOwner(dead *Liveness, slot uint32) NodeRef {
 	w := Walk{t: t, row: t.Row(slot), slot: slot}
+	w.homes = w.row[:1]
 	return w.firstServing(dead)
 }
 
@@ -473,6 +506,9 @@ type Intent struct {
 	Policy Policy      `json:"Policy" setting:""`
 	// ByName selects the ByNameHash. It is not in Policy, whose encoding cannot change.
 	ByName bool `json:"ByName,omitempty" setting:"placement,words=balanced|by_name"`
+	// Shards is set in a pool that keeps data. It holds the sorted names over which keys are hashed, whether or not
+	// such nodes are listed.
+	Shards []NodeID `json:"Shards,omitempty" setting:"shards"`
 }
 
 // PinIntent is an operator's choice of homes for one key, or of only their number.

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
-	"os"
 	"slices"
 	"strings"
 	"syscall"
@@ -23,6 +22,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/discover"
 	"roost/internal/discover/announced"
+	"roost/internal/machine/atomicfile"
 	"roost/internal/machine/hostnames"
 	"roost/internal/machine/idle"
 	"roost/internal/machine/listen"
@@ -75,7 +75,7 @@ func openWith(cfg *core.Config, o Options, open openStore) (*Balancer, error) {
 	b.inUse.reloaded = core.ReloadStatus{At: b.started, By: "start", OK: true}
 
 	if cfg.State != "" {
-		if err := os.MkdirAll(cfg.State, stateMode); err != nil {
+		if err := atomicfile.MkdirAll(cfg.State, stateMode); err != nil {
 			return nil, fmt.Errorf("create the state directory: %w", err)
 		}
 	}
@@ -163,6 +163,7 @@ func (b *Balancer) openStorage(cfg *core.Config, open openStore, pending *pendin
 	}
 	b.history = history.New(history.Options{State: cfg.State, Unsaved: b.unsaved, Log: b.log, Activity: b.activity, Replaced: b.replaced, Current: b.histories})
 	origin := control.Origin{Self: self, Replacing: b.o.Parent != nil, Histories: b.history.Load(), HasSeeds: len(cfg.Gossip.Join)+len(cfg.Gossip.Seeds) > 0}
+	origin.KeepsData = slices.ContainsFunc(cfg.Pools, func(p core.Pool) bool { return p.KeepsData() })
 	origin.Unhealthy = inherited.unhealthy
 	b.seat = newSeatFile(cfg.State, b.log)
 	origin.Seat = b.seat.load()
@@ -170,6 +171,7 @@ func (b *Balancer) openStorage(cfg *core.Config, open openStore, pending *pendin
 	if err != nil {
 		return err
 	}
+	b.logRemapsAtStart(cfg, origin.Tables)
 	others := peers.Options{Config: b.startConfig, Self: self, Replacing: b.o.Parent != nil, Replaced: b.replaced, Tables: b.tables, Log: b.log,
 		Edits: b.ledger.Edits, Merge: b.ledger.Merge, Unsaved: b.unsaved}
 	if b.sharesStore {
@@ -206,7 +208,7 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 		Activity: b.activity, Counters: b.metrics, Lookups: b.engine.FailingLookups, Refusals: b.engine.rates.Refusals, Services: b.services.List, ServiceLogs: b.services.Logs})
 	o := admin.Options{Leave: b.Leave, Mend: b.Mend, RenewCertificate: b.certs.Renew, Settings: settings, Token: func() admin.Token { return *b.token.Load() }, Log: b.log,
 		Events: b.events, Status: b.Status, Ready: b.ready, Connected: b.connected, Config: b.Config, Variables: b.variables, Node: config.NodeWithPorts, Change: b.Change,
-		Key: b.Key, Table: b.Table, Explain: b.Explain, Reload: b.Reload, Upgrade: b.Upgrade, Stop: b.Stop, Rebalance: b.Rebalance, Preview: b.Preview, ChangeAsShown: b.ChangeAsShown,
+		Key: b.Key, Table: b.Table, Explain: b.Explain, Reload: b.Reload, Remap: b.Remap, Upgrade: b.Upgrade, Stop: b.Stop, Rebalance: b.Rebalance, Preview: b.Preview, ChangeAsShown: b.ChangeAsShown,
 		Services: b.services.List, ControlService: b.services.Control, ServiceLogs: b.services.Logs, View: b.view.View, FollowView: b.view.Follow}
 	if !b.peers.Alone() {
 		o.Join = b.peers.Join

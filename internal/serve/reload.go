@@ -32,6 +32,8 @@ const (
 	codeUnreadable = "unreadable"
 	codeRestart    = "needs_restart"
 	codeUnusable   = "unusable" // on this machine at this time
+	codeRemap      = "needs_remap"
+	codeRemapped   = "remapped" // a warning
 	codeNotNow     = "not_now"
 )
 
@@ -42,6 +44,15 @@ const noFileNote = "there is no configuration file: the balancer was started wit
 // configuration with any error changes nothing. If by is ByFile and the configuration is the one
 // already in use, Reload does nothing. Only such a reload waits for the writers of files.
 func (b *Balancer) Reload(ctx context.Context, by string, dry bool) api.Reload {
+	return b.reload(ctx, by, dry, refuseRemaps)
+}
+
+// Remap is like a Reload through the API, but lets the tenants of pools that keep data get other nodes.
+func (b *Balancer) Remap(ctx context.Context, dry bool) api.Reload {
+	return b.reload(ctx, byAPI, dry, allowRemaps)
+}
+
+func (b *Balancer) reload(ctx context.Context, by string, dry bool, remaps remapPolicy) api.Reload {
 	// Signals and file changes are not repeated, so they wait for an upgrade in progress, which may
 	// still fail.
 	begin := b.waitForLock
@@ -59,7 +70,7 @@ func (b *Balancer) Reload(ctx context.Context, by string, dry bool) api.Reload {
 	inUse := b.config().Texts
 	halfWritten := watcher.BeginRead()
 	isInUse := func(name string) bool { return inUse[name] != nil }
-	cfg, r, missed := b.readConfig(func(name string, read func(string) ([]byte, error), list bool) ([]byte, error) {
+	cfg, r, missed := b.readConfig(remaps, func(name string, read func(string) ([]byte, error), list bool) ([]byte, error) {
 		if by != ByFile || !isInUse(name) {
 			return read(name)
 		}
@@ -135,7 +146,7 @@ func (b *Balancer) complete(r api.Reload) api.Reload {
 //
 // The whole file is parsed each time. An unchanged pool may depend on changed anchors, environment
 // variables or files, and diagnostics need current positions.
-func (b *Balancer) readConfig(filter config.Filter) (_ *core.Config, r api.Reload, missed []string) {
+func (b *Balancer) readConfig(remaps remapPolicy, filter config.Filter) (_ *core.Config, r api.Reload, missed []string) {
 	if b.o.Load == nil {
 		return b.copyConfig(), r, nil
 	}
@@ -148,7 +159,9 @@ func (b *Balancer) readConfig(filter config.Filter) (_ *core.Config, r api.Reloa
 		return nil, r, diags.Files()
 	}
 	was := b.config()
-	r.Errors = restartMistakes(was, cfg)
+	refused, accepted := remaps.judge(was, cfg)
+	r.Errors = append(restartMistakes(was, cfg), refused...)
+	r.Warnings = append(r.Warnings, accepted...)
 	if len(r.Errors) > 0 {
 		return nil, r, nil
 	}

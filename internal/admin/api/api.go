@@ -78,7 +78,7 @@ type Preview = core.Preview
 // Key describes the current placement of a key.
 type Key struct {
 	Pool       core.PoolID   `json:"pool"`
-	Keeps      string        `json:"keeps,omitempty" enum:"cache,sessions,conversations,rooms" doc:"what the nodes of the pool keep for a key"`
+	Keeps      string        `json:"keeps,omitempty" enum:"cache,sessions,conversations,rooms,data" doc:"what the nodes of the pool keep for a key"`
 	Key        string        `json:"key"`
 	Hash       string        `json:"hash"`
 	Slot       uint32        `json:"slot"`
@@ -252,7 +252,7 @@ type Explanation struct {
 	Listener   string        `json:"listener"`
 	Route      string        `json:"route"`
 	Pool       core.PoolID   `json:"pool"`
-	Keeps      string        `json:"keeps,omitempty" enum:"cache,sessions,conversations,rooms" doc:"what the nodes of the pool keep for a key"`
+	Keeps      string        `json:"keeps,omitempty" enum:"cache,sessions,conversations,rooms,data" doc:"what the nodes of the pool keep for a key"`
 	Key        string        `json:"key"`
 	HasKey     bool          `json:"has_key"`
 	KeyProgram string        `json:"key_program,omitempty" doc:"which of the route's key definitions produced the key"`

@@ -35,7 +35,7 @@ type View struct {
 	Cluster string      `json:"cluster"`
 	Scope   string      `json:"scope" doc:"which balancer's requests are shown, as in 'lb1 only, 1 of 3 balancers'; empty for a single balancer"`
 	Pool    core.PoolID `json:"pool" doc:"the pool that this view describes, except in pools, problems, events and balancers; empty if there is no pool, and on the other screens"`
-	Keeps   string      `json:"keeps,omitempty" enum:"cache,sessions,conversations,rooms" doc:"what the nodes of the pool keep for a key"`
+	Keeps   string      `json:"keeps,omitempty" enum:"cache,sessions,conversations,rooms,data" doc:"what the nodes of the pool keep for a key"`
 
 	KeepsGuessed bool `json:"keeps_guessed,omitempty" doc:"the pool keeps a cache only by default, although its key is not a path, URL or host"`
 

@@ -272,9 +272,21 @@ func (c *Client) Variables(ctx context.Context) (map[string]string, error) {
 // Reload reloads the configuration or, if dry is set, only reports the changes. An invalid
 // configuration is reported in the result, not as an error.
 func (c *Client) Reload(ctx context.Context, dry bool) (*api.Reload, error) {
-	path := "/reload"
+	return c.reload(ctx, dry, url.Values{})
+}
+
+// Remap is like Reload, but lets the tenants of pools that keep data get other nodes.
+func (c *Client) Remap(ctx context.Context, dry bool) (*api.Reload, error) {
+	return c.reload(ctx, dry, url.Values{"remap": {"true"}})
+}
+
+func (c *Client) reload(ctx context.Context, dry bool, query url.Values) (*api.Reload, error) {
 	if dry || c.dryRun {
-		path += "?dry_run=true"
+		query.Set("dry_run", "true")
+	}
+	path := "/reload"
+	if len(query) > 0 {
+		path += "?" + query.Encode()
 	}
 	var r api.Reload
 	return &r, c.call(ctx, slowTimeout, http.MethodPost, path, nil, &r)

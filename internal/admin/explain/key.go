@@ -29,6 +29,9 @@ func Key(snap *core.Snapshot, pool core.PoolID, key string) (api.Key, error) {
 		a.Exception = ex.Cause.String()
 	}
 	refs := t.Homes(p.Liveness, hash, nil)
+	if t.Sharded {
+		refs = []core.NodeRef{t.FirstHome(hash)}
+	}
 	now, offset := mono.Read()
 	var hot []core.NodeRef
 	a.Spread, hot = Spread(p, hash, now)
@@ -38,7 +41,7 @@ func Key(snap *core.Snapshot, pool core.PoolID, key string) (api.Key, error) {
 	} else if len(hot) > len(refs) {
 		refs = hot
 	}
-	a.Warning = keyWarning(snap, pool, key)
+	a.Warning = cmp.Or(keyWarning(snap, pool, key), whyDataIsRefused(p, hash))
 	var kept core.NodeRef
 	k := &core.Key{Bytes: []byte(key), Hash: hash, Cookie: setsCookie(snap, pool), MayBeNew: clientsChooseKeys(snap, p)}
 	sticky.SetAge(k, offset.UnixNano(now))
@@ -60,6 +63,29 @@ func Key(snap *core.Snapshot, pool core.PoolID, key string) (api.Key, error) {
 		}
 	}
 	return a, nil
+}
+
+// whyDataIsRefused returns why a pool that keeps data refuses the requests of a key now, or "".
+func whyDataIsRefused(p *core.PoolView, k core.KeyHash) string {
+	if !p.Table.Sharded {
+		return ""
+	}
+	ref := p.Table.FirstHome(k)
+	n := &p.Nodes[ref]
+	var state string
+	switch {
+	case p.Minority:
+		return "this balancer has started without its state and may lack pins, so it refuses the key"
+	case n.Unannounced || n.Addr == "":
+		state = "absent"
+	case n.AdminState != core.AdminUp:
+		state = n.AdminState.String()
+	case p.Liveness.IsDead(ref):
+		state = "unhealthy"
+	default:
+		return ""
+	}
+	return fmt.Sprintf("node %s is %s, and no other node takes its keys", n.ID, state)
 }
 
 // keyWarning returns why no request to a pool can have a key, or "".

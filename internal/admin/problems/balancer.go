@@ -94,6 +94,7 @@ func (f *finder) cluster() {
 	}
 	for i := range s.Members {
 		f.member(&s.Members[i])
+		f.otherShards(&s.Members[i])
 	}
 	_, otherTables, otherConfig := s.Apart()
 	for _, id := range otherTables {

@@ -145,6 +145,7 @@ func (f *finder) pools() {
 		if !outage || !isCutOff(p) {
 			f.nodes(p, a == nil && (outage || !p.MustPass))
 		}
+		f.shards(p)
 		f.sources(p)
 		f.groups(p)
 		f.memory(p)
@@ -246,6 +247,10 @@ func (f *finder) outage(p *core.PoolStatus) bool {
 
 func (f *finder) minority(p *core.PoolStatus) {
 	if !p.Minority {
+		return
+	}
+	if p.Data != nil {
+		f.missingPins(p)
 		return
 	}
 	why := "it has neither a majority nor the lease"
@@ -366,6 +371,10 @@ func (f *finder) nodes(p *core.PoolStatus, withUnhealthy bool) {
 		case n.Via != "":
 			f.warnf("node_relayed", subject, "%s is unreachable from here, so its traffic is relayed through %s%s", node, n.Via, because(n.Reason)).
 				since(n.Since).fix("Check the network between this balancer and %s.", n.Address)
+		case state == api.StateUnhealthy && p.Data.HasKeys(n.ID): // see shards
+		case state == api.StateDegraded && p.Data != nil:
+			f.warnf("node_degraded", subject, "%s is degraded%s", node, because(n.Reason)).since(n.Since).
+				fix("Check the program at %s. Its keys stay on it.", location(n))
 		case state == api.StateUnhealthy && withUnhealthy:
 			f.warnf("node_unhealthy", subject, "%s is unhealthy%s", node, because(n.Reason)).since(n.Since).
 				fix("Check the program at %s. It gets traffic again as soon as it is healthy.", location(n))
@@ -392,7 +401,7 @@ func location(n *core.NodeStatus) string {
 // suspectEffect describes the traffic that a suspect node gets.
 func suspectEffect(p *core.PoolStatus, n *core.NodeStatus) string {
 	switch {
-	case n.Effective >= n.Weight, p.Keeps == core.KeepsRooms.String():
+	case n.Effective >= n.Weight, p.Keeps == core.KeepsRooms.String(), p.Data != nil:
 		return "Its keys stay on it."
 	case p.Keeps == core.KeepsSessions.String():
 		return "It keeps its sessions, and gets " + human.PercentClamped(n.Effective/n.Weight, 0) + " of its share of new ones until it recovers."
@@ -433,8 +442,11 @@ func (f *finder) groups(p *core.PoolStatus) {
 		f.warnf("groups_split", subject, "Pool %s has %s", p.ID, SplitGroups(m)).fix("This ends by itself. If it does not, run 'roost rebalance%s' and 'roost members'.", flag)
 	}
 	if m.Saturated {
-		f.warnf("memory_full", subject, "Pool %s has more groups than it can track, so a new node takes sleeping groups or gets few new ones", p.ID).
-			fix("Shorten moves.remember, or split the pool. If a balancer runs an older release, upgrade it, and wait for moves.remember to pass.")
+		fix := "Shorten moves.remember, or split the pool. If a balancer runs an older release, upgrade it, and wait for moves.remember to pass."
+		if m.StoresData { // a tenant that is forgotten loses its data
+			fix = "Add no node. Switch to keeps: data, which tracks nothing, or split the pool."
+		}
+		f.warnf("memory_full", subject, "Pool %s has more groups than it can track, so a new node takes sleeping groups or gets few new ones", p.ID).fix("%s", fix)
 	}
 	if m.Rebalance == "stopped" {
 		f.warnf("rebalance_stopped", subject, "The rebalance of pool %s is stopped", p.ID).fix("Resume it with 'roost rebalance start%s'.", flag)

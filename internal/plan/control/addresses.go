@@ -72,12 +72,16 @@ func (w *World) mayGetAddresses() bool {
 	return c.held.manifest.Epoch.Leader != c.self.Incarnation && (len(toAsk) > 0 || !asked || c.tableWants() != nil)
 }
 
+// borrowsAddresses reports whether p takes addresses from peers. An announcement is valid only if it comes from its
+// agent. An absent shard never leaves the table, so the loan of its address would never end.
+func (p *pool) borrowsAddresses() bool { return !p.conf.Announced && !p.conf.KeepsData() }
+
 // newUnknownNodes returns the nodes that the held manifest adds, and that have no address here.
 func (w *World) newUnknownNodes() NodeNames {
 	unknown := NodeNames{}
 	for _, p := range w.pools {
 		t := w.cluster.held.tables[p.conf.ID]
-		if t == nil || t.Digest == p.table.Digest || p.conf.Announced { // an announcement is valid only if it comes from its agent
+		if t == nil || t.Digest == p.table.Digest || !p.borrowsAddresses() {
 			continue
 		}
 		known := make(map[core.NodeID]bool, len(t.Roster))
@@ -102,7 +106,7 @@ func (w *World) findUnknownNodes() {
 	w.unknownNodes = nil
 	for _, p := range w.pools {
 		for _, n := range p.nodes {
-			if n.conf.Addr != "" || p.table.Roster[n.ref].Weight == 0 || p.conf.Announced {
+			if n.conf.Addr != "" || p.table.Roster[n.ref].Weight == 0 || !p.borrowsAddresses() {
 				continue
 			}
 			if w.unknownNodes == nil {
@@ -222,6 +226,8 @@ func (p *pool) addBorrowed(listed map[core.NodeID]*core.Node, holding bool) {
 	for id, n := range p.borrowed {
 		inTable := slices.ContainsFunc(p.table.Roster, func(r core.RosterNode) bool { return r.ID == id && r.Weight > 0 })
 		switch {
+		case p.conf.KeepsData(): // since a reload
+			delete(p.borrowed, id)
 		case inTable && listed[id] == nil:
 			listed[id] = n
 		case inTable || !holding:

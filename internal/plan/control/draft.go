@@ -65,6 +65,10 @@ func (w *World) fork(now mono.Time, c core.Change) *fork {
 	if f.foreign {
 		return f
 	}
+	if p.conf.KeepsData() { // the leader's table does not count
+		f.base = tableBase{hash: hash, prev: p.table, removedAt: f.base.removedAt}
+		f.leads = true
+	}
 	view := p.view
 	f.starting = view.Starting()
 	if m, ok := choices.Of(&view); ok {

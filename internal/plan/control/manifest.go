@@ -44,7 +44,7 @@ func (w *World) installOrPropose(now mono.Time, plans map[core.PoolID]*plan) {
 	}
 	tables := make(map[core.PoolID]*core.Table, len(plans))
 	for id, p := range plans {
-		tables[id] = p.table
+		tables[id] = c.tableForPeers(p.table)
 	}
 	for _, t := range c.unusedTables(tables) {
 		tables[t.Pool] = t

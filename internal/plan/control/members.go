@@ -20,11 +20,12 @@ type State struct {
 	Edits   core.Digest  `json:"Edits"`  // digest of its edits, if there is no shared store
 	Leaving bool         `json:"Leaves"` // it will not return after it shuts down
 	Condition
-	Config            string `json:"Config"`            // short digest of its routes and pools, for display
-	UnreachableVoters uint64 `json:"Misses"`            // hash of the voters that it cannot reach; 0 if none
-	Lease             bool   `json:"Lease,omitempty"`   // it holds the store's lease
-	Interim           bool   `json:"Interim,omitempty"` // it leads while the store fails; see interim.go
-	Behind            bool   `json:"Behind,omitempty"`  // it has lacked newer tables or their addresses for some seconds
+	Config            string `json:"Config"`              // short digest of its routes and pools, for display
+	UnreachableVoters uint64 `json:"Misses"`              // hash of the voters that it cannot reach; 0 if none
+	Lease             bool   `json:"Lease,omitempty"`     // it holds the store's lease
+	Interim           bool   `json:"Interim,omitempty"`   // it leads while the store fails; see interim.go
+	Behind            bool   `json:"Behind,omitempty"`    // it has lacked newer tables or their addresses for some seconds
+	LacksPins         bool   `json:"LacksPins,omitempty"` // it started without state, and waits for pins; see data.go
 
 	Delegate   core.MemberID `json:"Heir,omitempty"`       // see Seat.Delegate
 	FormerName core.MemberID `json:"Formerly,omitempty"`   // Seat.Member, if that is not its own name
@@ -69,6 +70,8 @@ type clusterState struct {
 	isolatedAt  mono.Time             // when this balancer last had no reachable peer
 	hasSeeds    bool                  // see Origin.HasSeeds
 	wantsStrict bool                  // the configuration has a pool with strict owners
+	lacksPins   bool                  // see State.LacksPins
+	seeds       *SeedsChecked         // the latest; nil if none has arrived
 	agentNodes  AgentNodes            // see Lists.AgentNodes
 	savedPeers  []SavedPeer           // restored in the first step
 
@@ -113,6 +116,7 @@ func newClusterState(o Origin) clusterState {
 	c := clusterState{self: o.Self, store: o.Store, manifest: o.Manifest, lastKept: o.Manifest, tables: map[core.PoolID]*core.Table{}, timer: never, savedPeers: o.SavedPeers}
 	c.peers = map[core.MemberID]*peer{o.Self.ID: {member: o.Self, reachable: true, histories: slices.Clone(o.Histories)}}
 	c.hasSeeds = o.HasSeeds
+	c.lacksPins = startsWithoutPins(&o)
 	c.seat = restoreSeat(o)
 	c.replacing = o.Replacing
 	c.balancers = []core.MemberID{o.Self.ID}
@@ -322,6 +326,7 @@ func (w *World) sendToPeers(now mono.Time, tick bool) {
 	// this balancer as leader.
 	s.ReadOnly = s.ReadOnly || c.yields(c.self.ID)
 	s.Behind = w.missingState.behind
+	s.LacksPins = c.lacksPins
 	s.Lease = c.leaseTerm != 0
 	s.Interim = c.interim
 	s.Delegate = c.seat.Delegate

@@ -64,10 +64,12 @@ func (w *World) pace(now mono.Time, p *pool) core.Pace {
 }
 
 // inMinority reports whether a pool has strict owners and the other side of a partition may be
-// routing its keys.
+// routing its keys. It also holds in a pool that keeps data, while this balancer lacks the pins.
 func (w *World) inMinority(now mono.Time, p *pool) bool {
 	c := &w.cluster
 	switch {
+	case p.conf.KeepsData():
+		return c.lacksPins
 	case p.table.Policy.Owner != core.Strict || c.self.ID == "":
 		return false
 	case c.manifest == nil:

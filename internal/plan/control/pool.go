@@ -64,7 +64,7 @@ type node struct {
 	memory   float64 // memory use reported by the last probe
 	nodeHealth
 
-	// Small fields are kept together, so that the struct fits into 1 KiB.
+	// Small fields are kept together, so that the struct and its 8 bytes of allocation header fit into 1 KiB.
 	ref          core.NodeRef
 	listed       bool // false if no source lists the node any more
 	wait         waitState
@@ -116,10 +116,7 @@ func (w *World) updatePools(now mono.Time, plans map[core.PoolID]*plan, notes ma
 	for _, p := range w.pools {
 		id := p.conf.ID
 		p.updateMover(now, raw[id])
-		t := w.cluster.tables[id]
-		if t == nil {
-			t = plans[id].table
-		}
+		t := p.tableToUse(w.cluster.tables[id], plans[id])
 		p.rollout = p.rollout.Expire(now)
 		if t != p.table {
 			p.rollout, p.gains = p.rollout.Next(t, w.isInUse(now, p), now)
@@ -141,6 +138,19 @@ func (w *World) updatePools(now mono.Time, plans map[core.PoolID]*plan, notes ma
 	if newTables > maxTableLogs {
 		w.log(slog.LevelInfo, "more tables took effect; the debug level lists them", slog.Int("tables", newTables-maxTableLogs))
 	}
+}
+
+// tableToUse chooses between the cluster's table, which may be nil, and the one that this balancer has planned.
+func (p *pool) tableToUse(shared *core.Table, planned *plan) *core.Table {
+	switch {
+	case shared == nil:
+		return planned.table
+	case !p.conf.KeepsData(), shared.Digest == planned.table.Digest:
+		return shared
+	case p.table != nil && p.table.Digest == planned.table.Digest:
+		return p.table
+	}
+	return planned.table
 }
 
 // rawPools returns the pools that get raw TCP connections.
@@ -226,7 +236,7 @@ func (w *World) updateNodes(now mono.Time, p *pool) {
 	awaited := map[core.NodeID]bool{}
 	for i := range conf.Intent.Nodes {
 		if c := &conf.Intent.Nodes[i]; c.IsAwaited() {
-			awaited[c.ID] = true
+			awaited[c.ID] = !conf.KeepsData() // there, no grace ends the wait
 		} else {
 			listed[c.ID] = c
 		}
@@ -419,7 +429,9 @@ func (n *node) logAttrs(p *pool) []slog.Attr {
 func (p *pool) hasExactLists() bool { return p.conf.Announced || p.conf.Exact }
 
 // isGone reports whether n must get no new traffic, although the table may still contain it.
-func (p *pool) isGone(n *node) bool { return !n.listed && (p.hasExactLists() || n.wait != notAwaited) }
+func (p *pool) isGone(n *node) bool {
+	return !n.listed && (p.hasExactLists() || p.conf.KeepsData() || n.wait != notAwaited)
+}
 
 // weight returns n's effective weight in thousandths: its weight in the table, scaled by its
 // share. The result is at least 1 unless the node takes no traffic. A node without an address

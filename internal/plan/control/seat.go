@@ -25,6 +25,8 @@ type Seat struct {
 	Member   core.MemberID `json:"member"`
 	Stopped  bool          `json:"stopped,omitempty"` // the last process has shut down
 	Delegate core.MemberID `json:"heir,omitempty"`    // the balancer that has borrowed the vote
+	// LacksPins makes the wait of State.LacksPins outlast a restart. It is set only in a Seat that is saved.
+	LacksPins bool `json:"lacks_pins,omitempty"`
 }
 
 // Stopping reports that this balancer is about to exit, and has saved the result of
@@ -56,8 +58,8 @@ func restoreSeat(o Origin) Seat {
 	case o.Seat.Stopped && alone:
 		// A successor may have saved itself as the voter, and crashed before it saved its Seat.
 		return Seat{Member: voters[0], Stopped: true}
-	case o.Seat.Stopped:
-		return o.Seat // it stays Stopped, in case this process crashes before it becomes a voter
+	case o.Seat.Stopped: // it stays Stopped, in case this process crashes before it becomes a voter
+		return Seat{Member: o.Seat.Member, Stopped: true, Delegate: o.Seat.Delegate}
 	case alone && cmp.Or(o.Seat.Member, voters[0]) == voters[0]:
 		return Seat{Member: voters[0]}
 	}
@@ -128,7 +130,7 @@ func (l *Loop) MayBeAdmitted(ctx context.Context) (bool, error) {
 // peers must have had time to receive that. Of two that stop together, at least one then knows about the other.
 func (w *World) FinalSeat(now mono.Time) Seat {
 	c := &w.cluster
-	seat := c.seat
+	seat := c.seatToSave()
 	seat.Stopped = true
 	canLend := !c.hasStore() && seat.Delegate == "" && c.isVoter(c.self.ID) && c.hasMajority()
 	if !canLend || c.othersKeepMajority(now) {
@@ -203,10 +205,17 @@ func (w *World) resetSeat(now mono.Time) {
 
 // keepSeat emits SeatChanged in the first step, and whenever the Seat has changed.
 func (w *World) keepSeat() {
-	if c := &w.cluster; c.seat != c.savedSeat && !c.hasStore() {
-		c.savedSeat = c.seat
-		w.do(SeatChanged{c.seat})
+	c := &w.cluster
+	if seat := c.seatToSave(); seat != c.savedSeat && !c.hasStore() {
+		c.savedSeat = seat
+		w.do(SeatChanged{seat})
 	}
+}
+
+func (c *clusterState) seatToSave() Seat {
+	seat := c.seat
+	seat.LacksPins = c.lacksPins
+	return seat
 }
 
 // Knows reports whether a member is reachable or still awaited. Unlike Status, it includes balancers

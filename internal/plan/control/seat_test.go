@@ -27,7 +27,7 @@ func TestStoppingVoterLendsItsVoteOnlyIfTheOthersNeedIt(t *testing.T) {
 		s.meet(c.peers)
 		s.do(Tick{Condition{Draining: true}})
 		seat := s.World().FinalSeat(s.now)
-		s.want(name+": FinalSeat", seat, Seat{"me", true, core.MemberID(c.want)})
+		s.want(name+": FinalSeat", seat, Seat{Member: "me", Stopped: true, Delegate: core.MemberID(c.want)})
 		s.do(Stopping{seat})
 		s.want(name+": published delegate", lastSent[State](s).Delegate, c.want)
 		s.want(name+": seats saved besides the final one", s.seats, []Seat{{Member: "me"}})
@@ -74,7 +74,7 @@ func TestRestartedBalancerKeepsItsSavedSeatUntilThatIsObsolete(t *testing.T) {
 	own := Seat{Member: "me"}
 	lent := Seat{Member: "me", Delegate: "p"}
 	renamed := Seat{Member: "k", Stopped: true}
-	renamedAndLent := Seat{"k", true, "p"}
+	renamedAndLent := Seat{Member: "k", Stopped: true, Delegate: "p"}
 	for name, c := range map[string]struct {
 		voters, peers string
 		saved, want   Seat
@@ -113,6 +113,6 @@ func TestStrictKeysFollowTheVoteAtOnce(t *testing.T) {
 	cfg := cacheConfig("a", withStrictOwners)
 	o := withTable(t, savedBy("p", "me p"), cfg)
 	s := joined(t, o, cfg, "p gone")
-	s.do(Stopping{Seat{"me", true, "p"}})
+	s.do(Stopping{Seat{Member: "me", Stopped: true, Delegate: "p"}})
 	s.want("Minority after lending the vote", s.pool().Minority, true)
 }

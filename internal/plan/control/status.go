@@ -52,6 +52,7 @@ func (w *World) updateFacts() {
 		m := &f.status.Members.Members[i]
 		m.UnknownPools = w.unknownPools[m.ID]
 	}
+	w.describeShards(&f.status.Members)
 	for i := range w.cfg.Listeners {
 		l := &w.cfg.Listeners[i]
 		f.status.Listeners = append(f.status.Listeners, core.ListenerStatus{Name: l.Name, Address: l.Address, TLS: l.TLS != nil})
@@ -72,6 +73,9 @@ func (p *pool) newFacts(overridden intent.Overridden, offset mono.Offset) *poolF
 	f.status.Strict = p.table.Policy.Owner == core.Strict
 	f.status.Minority = p.view.Minority
 	f.status.Keeps = p.conf.Settings.Keeps.String()
+	if p.conf.KeepsData() {
+		f.status.Data = &core.DataStatus{Shards: p.conf.Intent.Shards, PinnedNodes: p.pinnedNodes()}
+	}
 	f.status.KeepsGuessed = p.conf.GuessedCache
 	f.status.Fallback = p.conf.Settings.Fallback
 	f.status.MustPass = p.conf.Health.MustPass
@@ -79,6 +83,7 @@ func (p *pool) newFacts(overridden intent.Overridden, offset mono.Offset) *poolF
 	if p.mover != nil {
 		moves := *p.mover.status
 		moves.Paused = p.view.Pace.Paused
+		moves.StoresData = p.conf.Settings.Moves.StoresData()
 		f.status.Moves = &moves
 	}
 	f.status.Nodes = make([]core.NodeStatus, len(p.nodes))
@@ -113,7 +118,8 @@ func (p *pool) newFacts(overridden intent.Overridden, offset mono.Offset) *poolF
 	}
 	for _, n := range p.nodes {
 		isShown := func(u core.UnreadyNode) bool { return u.Node.ID == n.conf.ID }
-		if n.wait == isAwaited && !slices.ContainsFunc(p.conf.Unready, isShown) {
+		isMissed := n.wait == isAwaited || (!n.listed && f.status.Data.HasKeys(n.conf.ID))
+		if isMissed && !slices.ContainsFunc(p.conf.Unready, isShown) {
 			s := p.unreadyStatus(&core.UnreadyNode{Node: n.conf, Since: offset.UTC(n.health.Since).UnixNano()})
 			s.Reason = core.ReasonUnlisted
 			f.status.NotReady = append(f.status.NotReady, s)
@@ -196,7 +202,7 @@ func (c *clusterState) status(config string, rev uint64, offset mono.Offset) cor
 // connections and certificates of the listeners, including retired ones.
 //
 // The caller owns the result, except for these read-only fields, which are shared to avoid copying:
-// a pool's Notes, NotReady and Moves.Nodes, and a node's Sources, Ports and Held.
+// a pool's Notes, Data, NotReady and Moves.Nodes, and a node's Sources, Ports and Held.
 func (f *Facts) Status(now mono.Time) core.Status {
 	s := f.status
 	s.Listeners = append([]core.ListenerStatus{}, s.Listeners...)

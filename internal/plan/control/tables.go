@@ -21,7 +21,7 @@ type plan struct {
 
 // planTables returns the table that each pool should have. The leader rebuilds a table when its
 // input has changed. Other balancers use the current table, and build one only for a pool that has
-// none yet.
+// none yet. A pool that keeps data is the exception; see data.go.
 //
 // The first own pools are from this balancer's configuration, and errors in them are returned.
 // Errors in other balancers' pools are only logged.
@@ -34,12 +34,13 @@ func (w *World) planTables(now mono.Time, cluster string, pools []core.Pool, own
 		id := pools[i].ID
 		current := w.cluster.tables[id]
 		mayChange := leads && !w.cluster.isFrozen(current)
-		if current != nil && (w.awaitsCensus(now, &pools[i], current) || !mayChange) {
+		keepsCurrent := current != nil && (w.awaitsCensus(now, &pools[i], current) || !mayChange)
+		if keepsCurrent && !pools[i].KeepsData() {
 			plans[id] = &plan{table: current}
 			continue
 		}
 		base := w.tableBase(now, id, hashOf(&pools[i], clusterHash))
-		if groups, prev := w.groupsOf(now, &pools[i], current); groups != nil {
+		if groups, prev := w.groupsOf(now, &pools[i], current); groups != nil && !pools[i].KeepsData() {
 			base.groups = groups
 			base.prev = prev
 		}
@@ -74,7 +75,10 @@ func (w *World) planTables(now mono.Time, cluster string, pools []core.Pool, own
 
 // hashOf returns the hash of a pool's tables, which also selects their placement.
 func hashOf(conf *core.Pool, clusterHash core.Hash) core.Hash {
-	if conf.Intent.ByName {
+	switch {
+	case conf.KeepsData():
+		return core.ShardHash()
+	case conf.Intent.ByName:
 		return core.ByNameHash()
 	}
 	return clusterHash
@@ -181,7 +185,8 @@ func (b *tableBase) repeatsLast(want *core.Intent) bool {
 }
 
 func (b *tableBase) input(id core.PoolID, want *core.Intent) place.Input {
-	return place.Input{Pool: id, Hash: b.hash, Policy: want.Policy, Nodes: want.Nodes, Pins: want.Pins, Handover: b.handover, RemovedAt: b.removedAt}
+	return place.Input{Pool: id, Hash: b.hash, Policy: want.Policy, Nodes: want.Nodes, Pins: want.Pins, Shards: want.Shards,
+		Handover: b.handover, RemovedAt: b.removedAt}
 }
 
 // keepUnconfirmed adds the nodes of the current table that an unreachable member may still list.
@@ -223,7 +228,8 @@ func sameTable(a, b *core.Intent) bool {
 	pin := func(a, b core.PinIntent) bool {
 		return a.Key == b.Key && a.Homes == b.Homes && slices.Equal(a.Nodes, b.Nodes)
 	}
-	return a.Policy == b.Policy && slices.EqualFunc(a.Nodes, b.Nodes, node) && slices.EqualFunc(a.Pins, b.Pins, pin)
+	sameRules := a.Policy == b.Policy && slices.Equal(a.Shards, b.Shards)
+	return sameRules && slices.EqualFunc(a.Nodes, b.Nodes, node) && slices.EqualFunc(a.Pins, b.Pins, pin)
 }
 
 // fromRoster converts a table's roster entry to a listed node.
@@ -240,7 +246,7 @@ func fromRoster(r *core.RosterNode) core.Node {
 // files. It returns true for a pool that this balancer does not have.
 func (w *World) inForce(c core.Change) bool {
 	p := w.poolOf(c.On())
-	if p == nil {
+	if p == nil || p.conf.KeepsData() { // this balancer builds the table of such a pool itself
 		return true
 	}
 	current := w.cluster.tables[c.On()]

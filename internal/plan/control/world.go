@@ -91,6 +91,7 @@ type Origin struct {
 	Replacing  bool            // the previous process still runs, and has the gossip port until TookOver
 	Unhealthy  []UnhealthyNode // from that process; nil if it has handed over no list
 	HasSeeds   bool            // the configuration has seeds for finding other balancers
+	KeepsData  bool            // the configuration has a pool that keeps data
 
 	ListenerFinder ListenerFinder // nil if no node can be one of this balancer's listeners
 }
@@ -144,6 +145,8 @@ func (w *World) Step(now mono.Time, e Event) []Action {
 		w.borrow(now, e)
 	case HistoriesReceived:
 		w.receiveHistories(now, e)
+	case SeedsChecked:
+		w.noteSeeds(e)
 	case LeaseChanged:
 		w.leaseChanged(now, e)
 	case ProposalFailed:
@@ -181,6 +184,7 @@ func (w *World) Step(now mono.Time, e Event) []Action {
 		w.dropQuietPools()
 	}
 	w.installHeld(now)
+	w.endWaitForPins(now)
 	w.earnCredit(now)
 	w.advanceTransfers(now)
 	w.resetSeat(now)

@@ -93,6 +93,9 @@ type applier struct {
 }
 
 func (a *applier) apply(c core.Change) (changed bool, err error) {
+	if err := a.checkDataChange(c); err != nil {
+		return false, err
+	}
 	switch c := c.(type) {
 	case core.AddNode:
 		return a.addNode(c.Node)
@@ -186,7 +189,12 @@ func (a *applier) removeNode(id core.NodeID) (bool, error) {
 		return false, refuse(core.CodeListedElsewhere, "node %s of pool %s is listed by %s; remove it there, or disable it: roost nodes down%s %s", quoted(string(id)),
 			quoted(string(a.pool.ID)), sourceName(other), a.flag, id)
 	}
-	if n := a.node(id); n != nil && n.IsAwaited() {
+	switch n := a.node(id); {
+	case n == nil || !n.IsAwaited():
+	case a.conf.KeepsData():
+		return false, refuse(core.CodeListedElsewhere, "node %s of pool %s is already absent; it is shown while shards or a pin names it",
+			quoted(string(id)), quoted(string(a.pool.ID)))
+	default:
 		return false, refuse(core.CodeListedElsewhere, "the groups of node %s in pool %s wait for its return; to end the wait: roost nodes down%s %s",
 			quoted(string(id)), quoted(string(a.pool.ID)), a.flag, id)
 	}

@@ -131,17 +131,23 @@ type merger struct {
 func merge(conf *core.Pool, e core.PoolEdits, listed []core.Listing, overdue Overdue) merger {
 	m := merger{pool: *conf}
 	// With node sources, pins may name nodes that are not listed yet, so a full merge is needed.
-	if len(listed) == 0 && isEmpty(e) && len(conf.Sources) == 0 && conf.Service == "" {
+	hasFixedNodes := len(conf.Sources) == 0 && conf.Service == "" && !conf.KeepsData()
+	if len(listed) == 0 && isEmpty(e) && hasFixedNodes {
 		return m
 	}
 	m.mergeNodes(listedNodes(conf, e, listed))
 	m.describeListings(listed)
 	m.addAwaited(listed)
+	if conf.KeepsData() {
+		e.Pins = m.dataPins(e.Pins)
+		m.addAbsent(e.Pins)
+	}
 	m.applyWeights(e.Weights)
 	m.applyHolds(e.Holds, overdue)
 	m.useTerminatingNodes(listed)
 	m.mergePins(conf.Intent.Pins, e.Pins)
 	switch {
+	case conf.KeepsData():
 	case e.Homes > core.MaxHomes:
 		m.notes.add("%d homes were requested, but the maximum is %d; using the configured %d", e.Homes, core.MaxHomes, conf.Intent.Policy.Homes)
 	case e.Homes > 0:

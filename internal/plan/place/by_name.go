@@ -21,7 +21,7 @@ const byNameSlotBits = 16
 // rankByName sets each row to the ranking of its slot. changed lists the nodes whose weight differs from that in prev,
 // which may be nil. prev only saves time.
 func (d *draft) rankByName(prev *core.Table, changed []core.NodeRef) {
-	canReuseRows := prev != nil && prev.PlacesByName() && prev.SlotBits == d.bits
+	canReuseRows := prev != nil && prev.Hash == core.ByNameHash() && prev.SlotBits == d.bits
 	if !canReuseRows || len(changed) > len(d.nodes)/4 {
 		d.rank(0, d.rows)
 		return

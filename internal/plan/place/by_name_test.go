@@ -14,9 +14,7 @@ import (
 )
 
 // The flag is not named update, so that make golden cannot change the format.
-var recordVectors = flag.Bool("record-vectors", false, "rewrite "+vectorsFile)
-
-const vectorsFile = "testdata/by_name.txt"
+var recordVectors = flag.Bool("record-vectors", false, "rewrite the test vectors")
 
 func buildByName(t testing.TB, prev *core.Table, nodes []core.Node, pins ...core.PinIntent) *core.Table {
 	t.Helper()
@@ -152,12 +150,17 @@ func TestOrdersByNameMatchTheVectors(t *testing.T) {
 			fmt.Fprintf(&text, "  %s: hash %016x, slot %d, order %v\n", key, uint64(hash), table.SlotOf(hash), orderByName(table, key))
 		}
 	}
+	checkVectors(t, "testdata/by_name.txt", text.String())
+}
+
+func checkVectors(t *testing.T, file, text string) {
+	t.Helper()
 	if *recordVectors {
-		if err := os.WriteFile(vectorsFile, []byte(text.String()), 0o644); err != nil {
+		if err := os.WriteFile(file, []byte(text), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if want, err := os.ReadFile(vectorsFile); err != nil || text.String() != string(want) {
-		t.Errorf("the orders are\n%s\nwant those in %s (error %v)", text.String(), vectorsFile, err)
+	if want, err := os.ReadFile(file); err != nil || text != string(want) {
+		t.Errorf("the result is\n%s\nwant that in %s (error %v)", text, file, err)
 	}
 }

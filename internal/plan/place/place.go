@@ -11,7 +11,8 @@
 // because each correction moves keys. A few slots therefore miss their top-ranked node, and a key's home
 // cannot be computed without the table.
 //
-// Tables with [core.ByNameHash] are the exception: they have no tolerance and no history (by_name.go).
+// Tables with [core.ByNameHash] are the exception: they have no tolerance and no history (by_name.go). So are
+// those with [core.ShardHash] (shards.go).
 package place
 
 import (
@@ -30,10 +31,11 @@ import (
 // Nodes and Pins does not matter.
 type Input struct {
 	Pool   core.PoolID
-	Hash   core.Hash // with core.ByNameHash, Handover, KeepSlots and PeakNodes have no effect
+	Hash   core.Hash // with core.ByNameHash or core.ShardHash, Handover, KeepSlots and PeakNodes have no effect
 	Policy core.Policy
 	Nodes  []core.Node
 	Pins   []core.PinIntent
+	Shards []core.NodeID // sorted; required with core.ShardHash; see shards.go
 
 	Handover  *Handover // may be nil; ignored in a pool with owners, whose groups move in steps
 	KeepSlots bool      // no slot moves unless a node's weight has changed
@@ -119,6 +121,11 @@ func (ws *Workspace) build(prev *core.Table, in *Input) (*core.Table, error) {
 	if err := check(in); err != nil {
 		return nil, err
 	}
+	if in.Hash == core.ShardHash() {
+		if err := adaptToShards(in); err != nil {
+			return nil, err
+		}
+	}
 	roster, changed, err := buildRoster(prev, in)
 	if err != nil {
 		return nil, err
@@ -143,6 +150,8 @@ func (ws *Workspace) build(prev *core.Table, in *Input) (*core.Table, error) {
 	d := ws.newDraft(t)
 	pins := in.Pins
 	switch {
+	case t.Sharded:
+		d.rankShards(prev, changed, in.Shards)
 	case t.PlacesByName():
 		d.rankByName(prev, changed)
 		pins = d.rankPins(t, pins)
@@ -196,10 +205,11 @@ func slotBits(nodes int) uint8 {
 	return uint8(min(max(bits.Len(uint(max(1, nodes)*SlotsPerNode-1)), core.MinSlotBits), core.MaxSlotBits))
 }
 
-// setRing derives the Ring and the Stride of t from its hash and its roster.
+// setRing derives the fields Sharded, Ring and Stride of t from its hash and its roster.
 func setRing(t *core.Table) {
+	t.Sharded = t.Hash == core.ShardHash()
 	if t.PlacesByName() {
-		t.Ring = sortedByName(t.Roster)
+		t.Ring = new(sortedByName(t.Roster))
 	}
 	t.Stride = strides(t.RingLen())
 }

@@ -198,6 +198,9 @@ func (c *comparison) nodeOf(p *core.PoolView, k core.KeyHash) core.NodeRef {
 // firstHome returns the node that receives a key's requests while no node is busy, or NoNode. In an
 // exclusive pool, an owner keeps its keys until all balancers agree that it is dead.
 func firstHome(p *core.PoolView, k core.KeyHash) core.NodeRef {
+	if p.Table.Sharded {
+		return p.Table.FirstHome(k)
+	}
 	if p.HasOwners() {
 		return p.Table.Owner(p.Liveness, k)
 	}

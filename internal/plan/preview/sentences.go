@@ -17,6 +17,8 @@ func (c *comparison) sentences() []string {
 	switch {
 	case c.Next == c.Edits:
 		return []string{"Nothing changes: this is already the current state."}
+	case c.After.Table.Sharded:
+		return withoutEmpty(c.describeData())
 	case c.key != "":
 		lines = []string{c.describeKey()}
 	case c.drainsInSteps():
@@ -27,6 +29,10 @@ func (c *comparison) sentences() []string {
 		lines = []string{c.describeMoved(), c.describeDestinations(), c.describeStranded(), c.describePins()}
 	}
 	lines = append(lines, c.describeUnhealthy(), strings.TrimSpace(c.describeOthers()+" "+c.describeOpen()), c.describeRebalance(), c.describeUncertainty())
+	return withoutEmpty(lines)
+}
+
+func withoutEmpty(lines []string) []string {
 	return slices.DeleteFunc(lines, func(line string) bool { return line == "" })
 }
 

@@ -45,6 +45,9 @@ func (s *search) choose(conv *conversation) choice {
 	case core.ConversationPool:
 		return chooseForConversation(s, conv)
 	case core.RoomPool:
+		if p.Table.Sharded {
+			return chooseForData(s)
+		}
 		return chooseForRoom(s)
 	default:
 		return chooseForCache(s)

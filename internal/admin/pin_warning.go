@@ -1,0 +1,50 @@
+package admin
+
+import (
+	"slices"
+	"strings"
+
+	"roost/internal/core"
+	"roost/internal/format/human"
+)
+
+// pinWarning returns the reasons why a pin by command may not have the intended effect, or "".
+func (s *Server) pinWarning(pool core.PoolID, key string) string {
+	var warnings []string
+	if s.options.Key != nil {
+		k, _ := s.options.Key(pool, key) // fails only for a pool of another balancer, whose routes are unknown
+		warnings = append(warnings, k.Warning)
+	}
+	if s.options.Status != nil {
+		warnings = append(warnings, dataPinWarnings(new(s.options.Status()), pool)...)
+	}
+	return strings.Join(slices.DeleteFunc(warnings, func(w string) bool { return w == "" }), "; ")
+}
+
+// dataPinWarnings returns the ways in which a tenant could leave the node of its pin, if the pool stores data.
+func dataPinWarnings(s *core.Status, pool core.PoolID) (warnings []string) {
+	storesData := func(p core.PoolStatus) bool {
+		return p.ID == pool && (p.Data != nil || (p.Moves != nil && p.Moves.StoresData))
+	}
+	if !slices.ContainsFunc(s.Pools, storesData) {
+		return nil
+	}
+	hasCopy := s.Members.Decides == "store"
+	var unreachable []string
+	for _, m := range s.Members.Members {
+		switch {
+		case m.ID == s.Members.Self || !strings.Contains(m.Roles, core.Balancer.String()):
+		case m.Heard:
+			hasCopy = hasCopy || !m.OtherStore
+		default:
+			unreachable = append(unreachable, string(m.ID))
+		}
+	}
+	if !hasCopy {
+		warnings = append(warnings, "no shared store and no other balancer has a copy of this pin, so it is lost with this balancer's state: add it to the pool's pins in the file")
+	}
+	if len(unreachable) > 0 {
+		warnings = append(warnings, "until the pin reaches "+human.FirstFew(unreachable)+", the key keeps its previous node there")
+	}
+	return warnings
+}

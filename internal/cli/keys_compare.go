@@ -1,0 +1,294 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"roost/internal/admin/api"
+	"roost/internal/admin/client"
+	"roost/internal/admin/problems"
+	"roost/internal/config"
+	"roost/internal/config/changes"
+	"roost/internal/core"
+	"roost/internal/format/human"
+	"roost/internal/plan/control"
+	"roost/internal/traffic/route"
+)
+
+// remappedKey is a key whose node differs between two placements. It is the JSON output of 'roost keys compare'.
+type remappedKey struct {
+	Key  string      `json:"key"`
+	From core.NodeID `json:"from"`
+	To   core.NodeID `json:"to"`
+	// Pinned is set if the new file pins the key, so that the difference is probably intended.
+	Pinned bool `json:"pinned,omitempty"`
+}
+
+// nodeFinder returns the node of a key.
+type nodeFinder func(key string) (core.NodeID, error)
+
+func compareCommand(o *online) *cobra.Command {
+	var from string
+	var pins bool
+	cmd := &cobra.Command{
+		Use:   "compare KEYS FILE",
+		Short: "Show the keys to which a new file would give another node",
+		Long: "Compare reads a list of keys, one in each line, from the file KEYS, or from standard input if that is -. It prints those\n" +
+			"whose node under the configuration FILE differs from their node on the running balancer. The pool must have keeps: data\n" +
+			"in FILE. Only FILE's own pins count there, so a key that needs a pin by command is printed too.\n" +
+			"With --pins it prints the pins that keep these keys in place, to be added to the pool in FILE.\n" +
+			"Without --pins, the exit code is 1 if any key differs.",
+		Example: "  roost keys compare tenants.txt new.yaml\n" +
+			"  roost keys compare tenants.txt new.yaml --pins\n" +
+			"  roost keys compare tenants.txt new.yaml --from old.yaml",
+		Args: arguments(2, 2),
+	}
+	cmd.Flags().StringVar(&from, "from", "", "compare with this configuration file, instead of the running balancer")
+	cmd.Flags().BoolVar(&pins, "pins", false, "print the pins that keep the keys on their nodes")
+	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, args []string) error {
+		if pins && o.output == "json" {
+			return usage("--pins always prints YAML, and cannot be used with -o")
+		}
+		keys, err := readKeyList(args[0], cmd.InOrStdin())
+		if err != nil {
+			return &failure{code: exitUsage, err: err}
+		}
+		next, err := loadDataPool(cmd, args[1], core.PoolID(o.pool))
+		if err != nil {
+			return err
+		}
+		var current nodeFinder
+		if from != "" {
+			current, err = nodesInFile(cmd, from, next)
+		} else {
+			current, err = nodesOnBalancer(cmd.Context(), c, next.pool.ID)
+		}
+		if err != nil {
+			return err
+		}
+		printWarning(cmd, next.unmatchable(keys))
+		remapped, err := next.compare(keys, current)
+		if err != nil {
+			return err
+		}
+		if pins {
+			return next.printPins(cmd, remapped)
+		}
+		return o.printRemapped(cmd, remapped, len(keys))
+	})
+	return cmd
+}
+
+// dataPool is a pool that keeps data, as a configuration file alone defines it.
+type dataPool struct {
+	file  string
+	cfg   *core.Config
+	pool  *core.Pool
+	table *core.Table
+}
+
+// loadDataPool loads the pool with the given name, or else the file's only pool that keeps data.
+func loadDataPool(cmd *cobra.Command, file string, id core.PoolID) (*dataPool, error) {
+	cfg, diags, err := config.Load(file)
+	if err != nil {
+		return nil, &failure{code: exitUsage, err: err}
+	}
+	if diags.Failed() {
+		diags.Text(cmd.ErrOrStderr())
+		return nil, &failure{code: exitUsage}
+	}
+	p := &dataPool{file: file, cfg: cfg}
+	var names []string
+	for i := range cfg.Pools {
+		if pool := &cfg.Pools[i]; pool.KeepsData() && (id == "" || id == pool.ID) {
+			p.pool = pool
+			names = append(names, string(pool.ID))
+		}
+	}
+	const whyNot = "the nodes of other pools depend on their history, which only a running balancer has"
+	switch {
+	case len(names) > 1:
+		return nil, usage("%s has %d pools that keep data: %s; choose one with --pool", file, len(names), strings.Join(names, ", "))
+	case p.pool == nil && id != "":
+		return nil, usage("%s has no pool %s with keeps: data; %s", file, id, whyNot)
+	case p.pool == nil:
+		return nil, usage("%s has no pool with keeps: data; %s", file, whyNot)
+	}
+	snap, err := control.Assemble(cfg)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", file, err)
+	}
+	p.table = snap.Pool(p.pool.ID).Table
+	return p, nil
+}
+
+func (p *dataPool) nodeOf(key string) core.NodeID {
+	return p.table.Roster[p.table.FirstHome(p.table.Hash.Sum([]byte(key)))].ID
+}
+
+func (p *dataPool) isPinned(key string) bool {
+	return p.table.Exception(p.table.Hash.Sum([]byte(key))) != nil
+}
+
+func nodesInFile(cmd *cobra.Command, file string, next *dataPool) (nodeFinder, error) {
+	old, err := loadDataPool(cmd, file, next.pool.ID)
+	if err != nil {
+		return nil, err
+	}
+	if from, to, changed := changes.ChangedKey(old.cfg, next.cfg, next.pool.ID); changed {
+		printWarning(cmd, fmt.Sprintf("the key changes from %s to %s; this comparison holds only if both spell each tenant as the list does", from, to))
+	}
+	return func(key string) (core.NodeID, error) { return old.nodeOf(key), nil }, nil
+}
+
+// nodesOnBalancer fails if the balancer may report other nodes than those that have the keys' data.
+func nodesOnBalancer(ctx context.Context, c *client.Client, id core.PoolID) (nodeFinder, error) {
+	pools, err := c.Pools(ctx)
+	if err != nil {
+		return nil, err
+	}
+	i := slices.IndexFunc(pools, func(p core.PoolStatus) bool { return p.ID == id })
+	if i < 0 {
+		return nil, usage("the running balancer has no pool %s; give the pool the same name in the file", id)
+	}
+	if err := checkPlacementIsKnown(&pools[i]); err != nil {
+		return nil, err
+	}
+	return func(key string) (core.NodeID, error) {
+		k, err := c.Where(ctx, id, key)
+		switch {
+		case err != nil:
+			return "", err
+		case len(k.Homes) == 0:
+			return "", fmt.Errorf("the running balancer has no node for the key %q", key)
+		}
+		return k.Homes[0], nil
+	}, nil
+}
+
+func checkPlacementIsKnown(p *core.PoolStatus) error {
+	if p.Minority {
+		return fmt.Errorf("the running balancer refuses the keys of pool %s, and may not know their nodes; see 'roost status'", p.ID)
+	}
+	if p.Data != nil {
+		return nil
+	}
+	for _, n := range slices.Concat(p.Nodes, p.NotReady) {
+		if state := problems.State(&n); state == api.StateUnhealthy || state == api.StateNotReady {
+			return fmt.Errorf("node %s is not healthy, so the running balancer may report stand-ins for its keys; try again when it is back, or take it down", n.ID)
+		}
+	}
+	return nil
+}
+
+// unmatchable returns a warning if no request to the pool can have some of the keys, or "".
+func (p *dataPool) unmatchable(keys []string) string {
+	routes := slices.DeleteFunc(slices.Clone(p.cfg.Routes), func(r *core.Route) bool { return r.Reply != nil || r.PoolID != p.pool.ID })
+	count := 0
+	var example string
+	for _, key := range keys {
+		m, found := route.FindMismatch(routes, key)
+		if !found {
+			continue
+		}
+		count++
+		if example == "" {
+			example = fmt.Sprintf("such as %q, because %s", key, m.Cause)
+		}
+	}
+	if count == 0 {
+		return ""
+	}
+	return fmt.Sprintf("no request can have %s of the list, %s; 'roost explain URL' shows the key of a request", human.Count(count, "key"), example)
+}
+
+func (p *dataPool) compare(keys []string, current nodeFinder) ([]remappedKey, error) {
+	remapped := []remappedKey{}
+	for _, key := range keys {
+		from, err := current(key)
+		if err != nil {
+			return nil, err
+		}
+		if to := p.nodeOf(key); to != from {
+			remapped = append(remapped, remappedKey{Key: key, From: from, To: to, Pinned: p.isPinned(key)})
+		}
+	}
+	return remapped, nil
+}
+
+func (o *online) printRemapped(cmd *cobra.Command, remapped []remappedKey, all int) (err error) {
+	var rows [][]string
+	for _, k := range remapped {
+		rows = append(rows, []string{k.Key, string(k.From), string(k.To)})
+	}
+	switch {
+	case o.output == "json":
+		err = asJSON(cmd.OutOrStdout(), remapped)
+	case len(rows) == 0:
+		_, err = fmt.Fprintf(cmd.OutOrStdout(), "no key gets another node (%s compared)\n", human.Thousands(all))
+	default:
+		err = table(cmd.OutOrStdout(), []string{"KEY", "FROM", "TO"}, rows)
+		fmt.Fprintf(cmd.ErrOrStderr(), "%s of %s would get another node; --pins prints the pins that prevent that\n", human.Thousands(len(rows)), human.Count(all, "key"))
+	}
+	if err == nil && len(remapped) > 0 {
+		return &failure{code: exitFail}
+	}
+	return err
+}
+
+// printPins prints pins with the indentation that they have in a file like those of the manual.
+func (p *dataPool) printPins(cmd *cobra.Command, remapped []remappedKey) error {
+	var lines strings.Builder
+	needed := 0
+	for _, k := range remapped {
+		if k.Pinned {
+			printWarning(cmd, fmt.Sprintf("%s pins %q to %s, but its node is %s now; that pin stays", p.file, k.Key, k.To, k.From))
+			continue
+		}
+		needed++
+		lines.WriteString(pinLine(k.Key, k.From))
+	}
+	existing := len(p.pool.Intent.Pins)
+	switch {
+	case needed == 0:
+		fmt.Fprintln(cmd.ErrOrStderr(), "no pins are needed")
+		return nil
+	case existing+needed > config.MaxPins:
+		return fmt.Errorf("the pool would need %s, but can have at most %s; copy the data of some keys to their new nodes, or give new keys another pool",
+			human.Count(existing+needed, "pin"), human.Thousands(config.MaxPins))
+	}
+	text := lines.String()
+	if existing == 0 {
+		text = "    pins:\n" + text
+	}
+	_, err := io.WriteString(cmd.OutOrStdout(), text)
+	return err
+}
+
+// maxImplicitKey is the length up to which YAML allows a key without a question mark.
+const maxImplicitKey = 1024
+
+func pinLine(key string, node core.NodeID) string {
+	const indent = "      "
+	text := quoteYAML(key)
+	if len(text) >= maxImplicitKey {
+		text = "? " + text + "\n" + indent
+	}
+	return fmt.Sprintf("%s%s: { nodes: [ %s ] }\n", indent, text, quoteYAML(string(node)))
+}
+
+// quoteYAML quotes text, unless it is a plain word.
+func quoteYAML(text string) string {
+	isSpecial := func(r rune) bool { return (r < 'a' || r > 'z') && (r < '0' || r > '9') && r != '-' && r != '_' }
+	isWord := text[0] >= 'a' && !strings.ContainsFunc(text, isSpecial)
+	if isWord && !slices.Contains([]string{"null", "true", "false"}, text) {
+		return text
+	}
+	return strconv.Quote(text)
+}

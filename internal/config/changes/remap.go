@@ -1,0 +1,181 @@
+package changes
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"roost/internal/core"
+	"roost/internal/format/human"
+)
+
+// Remap is a change by which keys get other nodes, in a pool that keeps data before or after it.
+type Remap struct {
+	Pool    core.PoolID
+	Setting string // the pool's setting that has changed, or ""
+	Text    string // states the change, and the share of keys that it affects
+}
+
+// Remaps returns the Remaps between two configurations, at most one for each pool.
+func Remaps(was, now *core.Config) (all []Remap) {
+	keepsData := func(p core.Pool) bool { return p.KeepsData() }
+	if !slices.ContainsFunc(was.Pools, keepsData) && !slices.ContainsFunc(now.Pools, keepsData) {
+		return nil
+	}
+	after := make(map[core.PoolID]*core.Pool, len(now.Pools))
+	for i := range now.Pools {
+		after[now.Pools[i].ID] = &now.Pools[i]
+	}
+	for i := range was.Pools {
+		old := &was.Pools[i]
+		next := after[old.ID]
+		if !old.KeepsData() && (next == nil || !next.KeepsData()) {
+			continue
+		}
+		if r, found := findRemap(old, next, keysByMatch(was, old.ID), keysByMatch(now, old.ID)); found {
+			all = append(all, r)
+		}
+	}
+	return all
+}
+
+// findRemap compares two versions of a pool, and the keys of their routes. next may be nil.
+func findRemap(old, next *core.Pool, oldKeys, nextKeys map[string]string) (r Remap, found bool) {
+	r.Pool = old.ID
+	describe := func(setting, change string, share float64, which string) {
+		r.Setting = setting
+		r.Text = fmt.Sprintf("%s, so about %s of %s would get another node, which lacks their data", change, human.PercentClamped(share, 0), which)
+	}
+	const unpinned = "the tenants without a pin"
+	fromKey, toKey, keyChanges := changedKey(oldKeys, nextKeys)
+	switch {
+	case next == nil:
+		r.Text = fmt.Sprintf("pool %s keeps data and would be removed, so all its tenants would lose their nodes, or under another name their pins by command", old.ID)
+	case keyChanges && !isOneAndTheSameShard(old, next):
+		describe("", fmt.Sprintf("the key of pool %s changes from %s to %s", old.ID, fromKey, toKey), reshuffledShare(old, next), "the tenants whose key is spelled differently")
+	case old.KeepsData() != next.KeepsData():
+		describe("keeps", fmt.Sprintf("pool %s changes from keeps: %v to keeps: %v", old.ID, old.Settings.Keeps, next.Settings.Keeps), reshuffledShare(old, next), unpinned)
+	case !slices.Equal(old.Intent.Shards, next.Intent.Shards):
+		describe("shards", fmt.Sprintf("the shards of pool %s %s", old.ID, shardChange(old.Intent.Shards, next.Intent.Shards)), reshardedShare(old.Intent.Shards, next.Intent.Shards), unpinned)
+	}
+	return r, r.Text != ""
+}
+
+// isOneAndTheSameShard reports whether all keys of both pools are on one node, whatever they are.
+func isOneAndTheSameShard(a, b *core.Pool) bool {
+	hasPins := len(a.Intent.Pins)+len(b.Intent.Pins) > 0
+	return len(a.Intent.Shards) == 1 && slices.Equal(a.Intent.Shards, b.Intent.Shards) && !hasPins
+}
+
+// reshardedShare returns the share of keys whose best shard differs between two sets. A key stays only if the best of
+// all these names is in both.
+func reshardedShare(a, b []core.NodeID) float64 {
+	common := len(a) - len(missingIn(b, a))
+	return 1 - float64(common)/float64(len(a)+len(b)-common)
+}
+
+// reshuffledShare returns the share of keys that get another node if two pools place them independently. One of the
+// pools keeps data.
+func reshuffledShare(a, b *core.Pool) float64 {
+	if !a.KeepsData() {
+		a, b = b, a
+	}
+	return 1 - shareOn(b, a.Intent.Shards)/float64(len(a.Intent.Shards))
+}
+
+// shareOn returns the share of a pool's keys that is on the given nodes. It assumes that discovered nodes are those.
+func shareOn(p *core.Pool, ids []core.NodeID) float64 {
+	if shards := p.Intent.Shards; p.KeepsData() {
+		return 1 - float64(len(missingIn(ids, shards)))/float64(len(shards))
+	}
+	if len(p.Sources) > 0 || len(p.Intent.Nodes) == 0 {
+		return 1
+	}
+	var on, all float64
+	for _, n := range p.Intent.Nodes {
+		all += float64(n.Weight)
+		if slices.Contains(ids, n.ID) {
+			on += float64(n.Weight)
+		}
+	}
+	return on / all
+}
+
+// missingIn returns the names that are not in set.
+func missingIn(set, names []core.NodeID) (missing []string) {
+	for _, id := range names {
+		if !slices.Contains(set, id) {
+			missing = append(missing, string(id))
+		}
+	}
+	return missing
+}
+
+func shardChange(was, now []core.NodeID) string {
+	var parts []string
+	if added := missingIn(was, now); len(added) > 0 {
+		parts = append(parts, "gain "+human.FirstFew(added))
+	}
+	if removed := missingIn(now, was); len(removed) > 0 {
+		parts = append(parts, "lose "+human.FirstFew(removed))
+	}
+	return strings.Join(parts, " and ")
+}
+
+// ChangedKey returns a key of a pool's routes that differs between two configurations, before and after.
+func ChangedKey(was, now *core.Config, pool core.PoolID) (from, to string, changed bool) {
+	return changedKey(keysByMatch(was, pool), keysByMatch(now, pool))
+}
+
+// changedKey finds a route that has the same match and another key, or else a key that has replaced another.
+// Routes that are only added or removed change no key.
+func changedKey(was, now map[string]string) (from, to string, changed bool) {
+	for _, match := range slices.Sorted(maps.Keys(was)) {
+		if key, kept := now[match]; kept && key != was[match] {
+			return was[match], key, true
+		}
+	}
+	before := slices.Sorted(maps.Values(was))
+	after := slices.Sorted(maps.Values(now))
+	removed := without(before, after)
+	added := without(after, before)
+	if len(removed) == 0 || len(added) == 0 {
+		return "", "", false
+	}
+	return removed[0], added[0], true
+}
+
+// keysByMatch describes the keys of a pool's routes, by a description of the requests that they match.
+func keysByMatch(cfg *core.Config, pool core.PoolID) map[string]string {
+	keys := map[string]string{}
+	for i := range cfg.Listeners {
+		for _, r := range cfg.Listeners[i].Routes {
+			if r.Reply != nil || r.PoolID != pool {
+				continue
+			}
+			m := &r.Match
+			match := fmt.Sprint(cfg.Listeners[i].Name, m.Hosts, pathsText(m), m.Methods, conditions(m.Fields), conditions(m.Query), memberConditions(m.JSON))
+			if _, shadowed := keys[match]; !shadowed {
+				keys[match] = keysText(r)
+			}
+		}
+	}
+	return keys
+}
+
+func keysText(r *core.Route) string {
+	var texts []string
+	for i := range r.Keys {
+		k := &r.Keys[i]
+		text := strings.ReplaceAll(keyText(k), ", unverified", "") // a signature does not change the key
+		if slices.ContainsFunc(k.Ops, func(op core.KeyOp) bool { return op.From == core.FromCapture }) {
+			text += " in " + pathsText(&r.Match)
+		}
+		texts = append(texts, text)
+	}
+	if texts == nil {
+		return "none"
+	}
+	return strings.Join(texts, " or ")
+}

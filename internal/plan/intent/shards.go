@@ -1,0 +1,66 @@
+package intent
+
+import (
+	"slices"
+
+	"roost/internal/core"
+)
+
+// dataPins adapts operators' pins to a pool that keeps data. They may date from before it did. Such a key has been on
+// the first node of its pin.
+func (m *merger) dataPins(edited []core.PinIntent) []core.PinIntent {
+	pins := make([]core.PinIntent, 0, len(edited))
+	for _, p := range edited {
+		if len(p.Nodes) == 0 {
+			m.notes.add("the pin of key %s is left out: it names no node, and the pool keeps data", quoted(p.Key))
+			continue
+		}
+		p.Nodes = p.Nodes[:1]
+		pins = append(pins, p)
+	}
+	return pins
+}
+
+// addAbsent adds a node without an address for each shard and each pinned node that nothing lists. It keeps its
+// place in the table, so its keys are refused and go nowhere else.
+func (m *merger) addAbsent(edited []core.PinIntent) {
+	in := &m.pool.Intent
+	names := slices.Clone(in.Shards)
+	pinned := map[string]bool{}
+	for _, p := range slices.Concat(edited, in.Pins) { // in the order of precedence
+		if !pinned[p.Key] && pinProblem(&p) == "" {
+			pinned[p.Key] = true
+			names = append(names, p.Nodes...)
+		}
+	}
+	slices.Sort(names)
+	for _, id := range slices.Compact(names) {
+		if m.node(id) == nil {
+			m.indexOf[id] = len(in.Nodes)
+			in.Nodes = append(in.Nodes, core.Node{ID: id, Weight: core.WeightOne})
+		}
+	}
+}
+
+// checkDataChange refuses a change that has no meaning in a pool that keeps data.
+func (a *applier) checkDataChange(c core.Change) error {
+	if !a.conf.KeepsData() {
+		return nil
+	}
+	pool := quoted(string(a.conf.ID))
+	switch c := c.(type) {
+	case core.SetPin:
+		if len(c.Pin.Nodes) != 1 {
+			return refuse(core.CodeBadChange, "pool %s keeps data, so a pin must name exactly one node: roost keys pin%s KEY NODE", pool, a.flag)
+		}
+	case core.SetWeight:
+		if c.Weight != 0 {
+			return refuse(core.CodeBadChange, "pool %s keeps data, so weights have no effect: only its shards and pins place keys", pool)
+		}
+	case core.SetHomes:
+		if c.Homes != 0 {
+			return refuse(core.CodeBadChange, "pool %s keeps data, so each key has one home", pool)
+		}
+	}
+	return nil
+}

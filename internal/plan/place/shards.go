@@ -1,0 +1,68 @@
+package place
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"roost/internal/core"
+)
+
+// In the table of a pool that keeps data, the home of each slot is the shard that ranks best there. Weights do not
+// count, so the home depends only on the names of the shards. One more shard takes an equal part of the slots from each
+// of the others, and no other slot moves.
+//
+// Users' data lies where this function has sent it, so its result can never change. testdata/shards.txt pins it.
+//
+// The rest of a row is never used. It is the ranking of all nodes, because the format of tables requires full rows.
+
+// adaptToShards checks in, and replaces the values that must not affect a sharded table.
+func adaptToShards(in *Input) error {
+	if len(in.Shards) == 0 {
+		return errors.New("a pool that keeps data needs shards")
+	}
+	for _, pin := range in.Pins {
+		if len(pin.Nodes) != 1 {
+			return fmt.Errorf("pin %q: a pool that keeps data needs exactly one node in each pin", pin.Key)
+		}
+	}
+	in.Policy.Homes = 1
+	in.Nodes = slices.Clone(in.Nodes)
+	listed := make(map[core.NodeID]bool, len(in.Nodes))
+	for i := range in.Nodes {
+		in.Nodes[i].Weight = core.WeightOne
+		listed[in.Nodes[i].ID] = true
+	}
+	for _, id := range in.Shards {
+		if !listed[id] {
+			return fmt.Errorf("shard %q is not among the nodes", id)
+		}
+	}
+	return nil
+}
+
+// rankShards sets the rows of a sharded table. changed lists the nodes whose weight differs from that in prev, which
+// may be nil. prev only saves time.
+func (d *draft) rankShards(prev *core.Table, changed []core.NodeRef, shards []core.NodeID) {
+	if prev != nil && len(changed) == 0 && slices.Equal(prev.Shards(), shards) {
+		for slot := range d.rows {
+			d.rows[slot] = *prev.Row(uint32(slot))
+		}
+		return
+	}
+	spare := make([]bool, len(d.roster))
+	for ref := range d.roster {
+		spare[ref] = !slices.Contains(shards, d.roster[ref].ID)
+	}
+	isSpare := func(ref core.NodeRef) bool { return spare[ref] }
+	d.rank(0, d.rows)
+	for slot := range d.rows {
+		row := &d.rows[slot]
+		at := slices.IndexFunc(row[:], func(ref core.NodeRef) bool { return ref != core.NoNode && !spare[ref] })
+		if at >= 0 {
+			row[0], row[at] = row[at], row[0]
+		} else {
+			d.best(uint32(slot), row[:1], isSpare)
+		}
+	}
+}
