@@ -33,7 +33,6 @@ const (
 	codeRestart    = "needs_restart"
 	codeUnusable   = "unusable" // on this machine at this time
 	codeRemap      = "needs_remap"
-	codeRemapped   = "remapped" // a warning
 	codeNotNow     = "not_now"
 )
 
@@ -161,12 +160,11 @@ func (b *Balancer) readConfig(remaps remapPolicy, filter config.Filter) (_ *core
 	was := b.config()
 	refused, accepted := remaps.judge(was, cfg)
 	r.Errors = append(restartMistakes(was, cfg), refused...)
-	r.Warnings = append(r.Warnings, accepted...)
 	if len(r.Errors) > 0 {
 		return nil, r, nil
 	}
 	r.Warnings = append(r.Warnings, b.deferredChangeWarnings(cfg)...)
-	r.Changes = changes.Between(was, cfg)
+	r.Changes = append(accepted, changes.Between(was, cfg)...)
 	if len(r.Changes) == 0 && cfg.Digest != was.Digest {
 		r.Changes = []string{"no setting changed, only the file's text or a file that it references"}
 		if b.o.FromFlags {

@@ -15,25 +15,24 @@ const (
 	allowRemaps
 )
 
-// judge returns each change that gives tenants other nodes, as an error or as a warning.
-func (policy remapPolicy) judge(was, now *core.Config) (errors, warnings []core.Mistake) {
+// judge returns each change that gives tenants other nodes, as an error or as a line for the list of changes.
+func (policy remapPolicy) judge(was, now *core.Config) (refused []core.Mistake, accepted []string) {
 	for _, r := range changes.Remaps(was, now) {
-		m := core.Mistake{Path: "pools." + string(r.Pool), Code: codeRemapped, Message: r.Text}
+		if policy == allowRemaps {
+			accepted = append(accepted, r.Text)
+			continue
+		}
+		m := core.Mistake{Path: "pools." + string(r.Pool), Code: codeRemap, Message: "with this file, " + r.Text,
+			Fix: "undo the change, or check your tenants with 'roost keys compare' and then run 'roost reload --remap'"}
 		if r.Setting != "" {
 			m.Path += "." + r.Setting
 		}
 		if len(now.Files) > 0 {
 			m.File = now.Files[0]
 		}
-		if policy == allowRemaps {
-			warnings = append(warnings, m)
-			continue
-		}
-		m.Code = codeRemap
-		m.Fix = "undo the change, or check your tenants with 'roost keys compare' and then run 'roost reload --remap'"
-		errors = append(errors, m)
+		refused = append(refused, m)
 	}
-	return errors, warnings
+	return refused, accepted
 }
 
 // logRemapsAtStart warns about each pool whose shards differ from those of its stored table. A start is not refused,

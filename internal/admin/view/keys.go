@@ -99,6 +99,9 @@ func homes(p *core.PoolView, key core.KeyHash, now mono.Time) []core.NodeID {
 		return ids
 	}
 	most := maxHomes
+	if p.Table.Sharded { // also while its node is out of service
+		return []core.NodeID{p.Nodes[p.Table.FirstHome(key)].ID}
+	}
 	if p.HasOwners() {
 		most = 1
 	}

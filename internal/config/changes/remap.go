@@ -45,13 +45,13 @@ func findRemap(old, next *core.Pool, oldKeys, nextKeys map[string]string) (r Rem
 	r.Pool = old.ID
 	describe := func(setting, change string, share float64, which string) {
 		r.Setting = setting
-		r.Text = fmt.Sprintf("%s, so about %s of %s would get another node, which lacks their data", change, human.PercentClamped(share, 0), which)
+		r.Text = fmt.Sprintf("%s, so about %s of %s get another node, which lacks their data", change, human.PercentClamped(share, 0), which)
 	}
 	const unpinned = "the tenants without a pin"
 	fromKey, toKey, keyChanges := changedKey(oldKeys, nextKeys)
 	switch {
 	case next == nil:
-		r.Text = fmt.Sprintf("pool %s keeps data and would be removed, so all its tenants would lose their nodes, or under another name their pins by command", old.ID)
+		r.Text = fmt.Sprintf("pool %s keeps data and is removed, so all its tenants lose their nodes, or under another name their pins by command", old.ID)
 	case keyChanges && !isOneAndTheSameShard(old, next):
 		describe("", fmt.Sprintf("the key of pool %s changes from %s to %s", old.ID, fromKey, toKey), reshuffledShare(old, next), "the tenants whose key is spelled differently")
 	case old.KeepsData() != next.KeepsData():

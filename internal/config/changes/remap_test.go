@@ -31,7 +31,7 @@ func TestRemapsStateTheShareOfTenants(t *testing.T) {
 		{data, file(`{ key: "header:X-Org" }`, three), "from path[1] to header:X-Org, so about 67 %"},
 		{data, strings.Replace(data, `"path[1]"`, `{ from: "path[1]", lower: true }`, 1), "in lower case"},
 		{data, strings.Replace(data, `"path[1]"`, "none", 1), "to none"},
-		{data, strings.Replace(data, "{ p:", "{ q:", 1), "would be removed"},
+		{data, strings.Replace(data, "{ p:", "{ q:", 1), "is removed"},
 	} {
 		got := Remaps(parse(t, c.was), parse(t, c.now))
 		if len(got) != min(len(c.want), 1) || !strings.Contains(fmt.Sprint(got), c.want) {
