@@ -65,6 +65,15 @@ func problemScenarios() map[string]problemScenario {
 		"new keys": {sendUniqueKeys, []wantedProblem{
 			{"keys_not_repeating", "info", "pool fn", "In pool fn, keys hardly ever repeat: ... of the requests have a new key, and ... have none."},
 		}},
+		"misspelled key": {misspellKey, []wantedProblem{
+			{"key_not_found", "warn", "pool app", `Requests of route app have no key, so they go to any node of pool app: they have "header:X-User-Id", not "header:X-User".`},
+		}},
+		"replicas": {hideReplicas, []wantedProblem{
+			{"node_has_several_addresses", "warn", "pool default n1", "The name app.test has 2 addresses, but is one node of pool default, so a key may reach any of them."},
+		}},
+		"spread rooms": {spreadRooms, []wantedProblem{
+			{"connections_spread", "info", "pool docs", "In pool docs, connections with the same key went to different nodes under load, because the pool keeps a cache by default."},
+		}},
 		"spreading": {overlapOnIdleNodes, []wantedProblem{
 			{"keys_spreading", "info", "pool fn", "In pool fn, busy keys spread to several nodes, although the pool is mostly idle."},
 		}},

@@ -39,7 +39,7 @@ var (
 	pure = strings.Fields(`core core/choices core/choicetable core/keyload core/mono core/sourcekind compat/frozen
 		format/dburl format/dockerrun format/htpasswd format/human format/pki format/proxyproto format/textfile
 		traffic/admit traffic/buffer traffic/census traffic/compress traffic/flow traffic/forwardauth traffic/h1 traffic/h2 traffic/mqtt traffic/pick traffic/proxy traffic/queue traffic/rate traffic/retry traffic/redirect traffic/route
-		traffic/jwt traffic/shadow traffic/sniff traffic/sticky traffic/warm traffic/wsframe
+		traffic/jwt traffic/likeness traffic/shadow traffic/sniff traffic/sticky traffic/warm traffic/wsframe
 		plan/apps plan/catchup plan/health plan/intent plan/loads plan/moves plan/outage plan/outlier plan/place plan/preview plan/replica plan/rollout
 		admin/api admin/problems render services/lifecycle cluster/seeds/seedlist cluster/certs/renewal discover/nodelist`)
 	banned = []string{"net", "net/http", "os", "os/exec", "database/sql", "log", "log/slog", "math/rand", "math/rand/v2",

@@ -43,7 +43,7 @@ func notSettings() []exemption {
 		{reason: "derived from the ports of the routes", paths: "Pools.RoutedPorts"},
 		{reason: "an index of the routes", paths: "Listeners.ByHost.* Listeners.ByPath.* Listeners.ByValue.* Listeners.NeedsSNI Pools.UsedPorts"},
 		{reason: "only traffic listeners have automatic certificates", paths: "Admin.TLS.ACME Admin.TLS.ACME.*"},
-		{reason: "records where values came from", paths: "Variables Variables.* Listeners.Settings.Variables Listeners.Settings.Variables.* Pools.SlowStartWritten Pools.GuessedCache"},
+		{reason: "records where values came from", paths: "Variables Variables.* Listeners.Settings.Variables Listeners.Settings.Variables.* Pools.SlowStartWritten Pools.GuessedCache Pools.CacheByDefault Pools.KeyWritten"},
 		{reason: "a copy of Tracing", paths: "Listeners.Settings.Trace Listeners.Settings.TraceSample"},
 		{reason: "a copy of Log.Access and Admin.ShowKeys, for the access log", paths: "Listeners.Settings.Logged Listeners.Settings.ShowKeys"},
 		{reason: "derived from the header rules and the error page", paths: "Listeners.Settings.RequestIDs"},

@@ -21,8 +21,8 @@ func (r *routeDraft) readCookie(d *decoder, v value) {
 	c := &r.rt.Cookie
 	var sameSite value
 	d.section(v,
-		choice(d, "same_site", "lax", []string{"lax", "strict", "none"}, []core.SameSite{core.SameSiteLax, core.SameSiteStrict, core.SameSiteNone}, &c.SameSite,
-			"The attribute `SameSite`. Use `none` if visitors return from a login or payment site by POST, or if the site runs in a frame of another. It adds `Secure`, and so needs HTTPS. A second copy is `Partitioned`, for browsers that block third-party cookies.").storeIn(&sameSite),
+		choice(d, "same_site", "lax", []string{"lax", "strict", "none", "unset"}, []core.SameSite{core.SameSiteLax, core.SameSiteStrict, core.SameSiteNone, core.SameSiteUnset}, &c.SameSite,
+			"The attribute `SameSite`. Use `none` if visitors return from a login or payment site by POST, or if the site runs in a frame of another. It adds `Secure`, and so needs HTTPS. A second copy is `Partitioned`, for browsers that block third-party cookies. `unset` leaves the attribute out, as most other proxies do. It also works over HTTP, and the browser decides: Chromium then sends the cookie with a POST from another site for its first two minutes.").storeIn(&sameSite),
 		setting{name: "domain", kind: "host", read: func(v value) {
 			if text, ok := d.text(v); ok {
 				c.Domain = lowerASCII(strings.TrimPrefix(strings.Trim(text, spaces), "."))
@@ -41,11 +41,11 @@ func (r *routeDraft) readCookie(d *decoder, v value) {
 				}
 				c.Path = text
 			}
-		}, doc: "The attribute `Path`."},
+		}, doc: "The attribute `Path`. A request for another path lacks the cookie, and goes to any node."},
 		d.durationOrOff("max_age", off, time.Second, maxCookieAge, &c.MaxAge,
 			"How long a browser keeps the cookie. In a pool that keeps sessions, Roost renews a cookie that is in use after half of this time. With `off` it lasts until the browser is closed."),
 	)
 	if sameSite.written() && isOff(sameSite.n.Value) {
-		d.advise(sameSite, CodeValue, advice{"the cookie gets SameSite=None, so browsers also send it from other sites", "write none if this is intended, or lax"})
+		d.advise(sameSite, CodeValue, advice{"the cookie gets SameSite=None, so browsers also send it from other sites", "write none if this is intended, unset to leave the attribute out, or lax"})
 	}
 }

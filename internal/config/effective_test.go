@@ -68,6 +68,8 @@ func meaning(cfg *core.Config) *core.Config {
 	for _, p := range cfg.Pools {
 		p.BeforeImplied = nil // the effective configuration writes these settings out
 		p.GuessedCache = false
+		p.CacheByDefault = false
+		p.KeyWritten = false
 		nodes := p.Intent.Nodes
 		p.Intent.Nodes = nil
 		for _, n := range nodes {

@@ -145,6 +145,8 @@ func (d *decoder) resolveKeeps(f *configDraft) {
 		}
 		p.checkMaxNodes(d)
 		p.conf.GuessedCache = p.guessesCache(keyed)
+		p.conf.CacheByDefault = p.isCacheByDefault() && !p.concurrency.isExplicit() && !p.maxNodes.isExplicit()
+		p.conf.KeyWritten = slices.ContainsFunc(keyed, writesKeyForNodes)
 		var keys []core.KeyProgram
 		for _, r := range routes {
 			keys = append(keys, r.rt.Keys...)

@@ -12,10 +12,7 @@ import (
 // guessesCache returns core.Pool.GuessedCache, given the routes that write a key.
 func (p *poolDraft) guessesCache(routes []*routeDraft) bool {
 	s := &p.conf.Settings
-	if s.Keeps != core.KeepsCache || p.keeps.written() {
-		return false
-	}
-	if p.spread.isExplicit() || s.Remember > 0 { // the user has decided when keys move
+	if !p.isCacheByDefault() {
 		return false
 	}
 	mayNameAUser := func(k core.KeyProgram) bool {
@@ -23,6 +20,17 @@ func (p *poolDraft) guessesCache(routes []*routeDraft) bool {
 		return !stays && slices.ContainsFunc(k.Ops, func(op core.KeyOp) bool { return !namesAnObject(op.From) })
 	}
 	return slices.ContainsFunc(routes, func(r *routeDraft) bool { return r.key.isExplicit() && slices.ContainsFunc(r.rt.Keys, mayNameAUser) })
+}
+
+// isCacheByDefault reports whether the pool keeps a cache, and the user has not decided when its keys move.
+func (p *poolDraft) isCacheByDefault() bool {
+	s := &p.conf.Settings
+	return s.Keeps == core.KeepsCache && !p.keeps.written() && !p.spread.isExplicit() && s.Remember <= 0
+}
+
+// writesKeyForNodes reports whether a route writes a key that no rate limit needs.
+func writesKeyForNodes(r *routeDraft) bool {
+	return r.key.isExplicit() && len(r.rt.Keys) > 0 && !slices.ContainsFunc(r.rt.Rates, func(limit core.Rate) bool { return limit.ByKey })
 }
 
 // namesAnObject reports whether a part of a key is one by which caches find their objects.

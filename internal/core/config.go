@@ -266,6 +266,11 @@ type Pool struct {
 	// GuessedCache is set if the pool keeps a cache only by default, and has a key that often names a user or a tenant.
 	GuessedCache bool `setting:"-"`
 
+	// CacheByDefault is set if the pool keeps a cache, and no setting states when its keys may move.
+	CacheByDefault bool `setting:"-"`
+	// KeyWritten is set if a route writes a key that can only be meant to choose among the pool's nodes.
+	KeyWritten bool `setting:"-"`
+
 	// FollowsLoad is set if Service has a varying number of instances, and some requests may go to any of them.
 	FollowsLoad bool `setting:"-"`
 

@@ -68,7 +68,7 @@ func (t *Table) CookieTag(id NodeID) CookieTag {
 
 // Cookie holds the attributes of the cookie that on_missing_key: set_cookie sets.
 type Cookie struct {
-	SameSite SameSite      `setting:"same_site,words=lax|strict|none"`
+	SameSite SameSite      `setting:"same_site,words=lax|strict|none|unset"`
 	Domain   string        `setting:"domain"`      // "" for only the host of the request
 	Path     string        `setting:"path,zero=/"` // "" for /
 	MaxAge   time.Duration `setting:"max_age"`     // 0 for the browser session
@@ -81,6 +81,7 @@ const (
 	SameSiteLax    SameSite = iota // only navigations with a safe method
 	SameSiteStrict                 // none
 	SameSiteNone                   // all
+	SameSiteUnset                  // the browser decides
 )
 
-func (s SameSite) String() string { return [...]string{"Lax", "Strict", "None"}[s] }
+func (s SameSite) String() string { return [...]string{"Lax", "Strict", "None", "Unset"}[s] }

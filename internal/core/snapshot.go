@@ -411,9 +411,11 @@ type PoolLive struct {
 	Choices atomic.Pointer[choicetable.Table]
 	// DuplicateAt is the last time at which a node issued a key of another node.
 	DuplicateAt mono.Atomic
+	// NextSampleAt paces the samples of requests without a key; see KeylessSample.
+	NextSampleAt mono.Atomic
 	// LackedChoices is set if the pool has run without Choices, so that keys went by the table unrecorded.
 	LackedChoices atomic.Bool
-	_             [128 - 84]byte
+	_             [128 - 92]byte
 }
 
 // NoteUse records that a key is in use, so that its group stays on its node.

@@ -60,12 +60,18 @@ func (h *haproxy) markNewVisitors(r *core.Route, keyless string) {
 		withheld  = "\thttp-request unset-var(txn.roost_new) if "
 		crossSite = withheld + "{ req.fhdr(sec-fetch-site) -m str cross-site }"
 	)
+	if scope := first.Cookie.Path; scope != "" {
+		h.line("%s!{ path %s } !{ path_beg %s/ } %s", withheld, scope, strings.TrimSuffix(scope, "/"), keyless)
+	}
+	if first.Cookie.SameSite != core.SameSiteNone || first.Cookie.Path != "" {
+		h.note("\t", "route %s: HAProxy sets no spare cookie, so a new visitor may change nodes after a first request from which browsers withhold the cookie, such as a POST from another site", r.Name)
+	}
 	switch first.Cookie.SameSite {
 	case core.SameSiteNone:
 		return
 	case core.SameSiteStrict:
 		h.line("%s %s", crossSite, keyless)
-	case core.SameSiteLax:
+	case core.SameSiteLax, core.SameSiteUnset:
 		h.line("%s !METH_GET %s", crossSite, keyless)
 		h.line("%s !{ req.fhdr(sec-fetch-dest) -m str document } %s", crossSite, keyless)
 	}

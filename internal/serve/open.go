@@ -205,6 +205,7 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 	}
 	b.metrics = admin.NewMetrics(sources)
 	b.view = view.New(view.Options{Snapshot: &b.snapshot, Warm: keys, Status: b.Status, Settings: settings, Events: b.events.Latest,
+		Config: b.config, AddressCounts: b.hostNames.AddressCounts,
 		Activity: b.activity, Counters: b.metrics, Lookups: b.engine.FailingLookups, Refusals: b.engine.rates.Refusals, Services: b.services.List, ServiceLogs: b.services.Logs})
 	o := admin.Options{Leave: b.Leave, Mend: b.Mend, RenewCertificate: b.certs.Renew, Settings: settings, Token: func() admin.Token { return *b.token.Load() }, Log: b.log,
 		Events: b.events, Status: b.Status, Ready: b.ready, Connected: b.connected, Config: b.Config, Variables: b.variables, Node: config.NodeWithPorts, Change: b.Change,

@@ -15,6 +15,12 @@ func (s *report) noteNewCookie(rt *core.Route) {
 	case !s.found.NewCookie:
 		s.a.CookieWithheld = true
 		s.note("a browser withholds the cookie %s from this cross-site request, so the response does not replace it; with cookie.same_site: none it would be sent", name)
+	case s.found.OnlySpare:
+		s.a.CookieWithheld = true
+		if s.a.HasKey {
+			s.a.KeyProgram = "set_cookie (on_missing_key)"
+		}
+		s.note("a browser withholds the cookie %s from this request, so the response sets only %s, which counts while that is absent", name, name+sticky.SpareSuffix)
 	case s.a.HasKey:
 		s.a.KeyProgram = "set_cookie (on_missing_key)"
 		s.note("the request has no key, so the response sets the cookie %s to a random one; the key and the node shown are an example", name)
@@ -27,6 +33,9 @@ func (s *report) noteNewCookie(rt *core.Route) {
 func (s *report) describeCookie(rt *core.Route) {
 	a := s.a
 	a.SetCookie = route.StickyCookie(rt)
+	if s.found.OnlySpare {
+		a.SetCookie += sticky.SpareSuffix
+	}
 	a.CookieAttributes = strings.TrimPrefix(string(sticky.AppendAttributes(nil, &rt.Cookie, s.found.Scheme == "https")), "; ")
 	switch {
 	case a.Remembered == nil || s.found.NewCookie:

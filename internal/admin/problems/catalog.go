@@ -207,6 +207,13 @@ func Catalog() []Description {
 		{"key_missing", "warn",
 			"In the last minute, at least 10 requests, and a fifth of the listener's, were refused because they had no key.",
 			"Find them in the access log, and try one with `roost explain`."},
+		{"key_not_found", "warn; info if the evidence is weak",
+			"A route's requests have no key, and go to any node. Either at least 5 had a header, cookie or parameter with a similar name, or 20 came from ordinary clients and none ever had the key. " +
+				"The next request with the key ends it, or 5 min without such requests.",
+			"Correct the route's `key`. The names of cookies and parameters are case-sensitive."},
+		{"node_has_several_addresses", "warn for a pool's only node; otherwise info",
+			"A route has a `key`, but the host name of a node has several addresses, among which the key does not choose.",
+			"Write `dns:NAME:PORT` for replicas, or `key: none` if they need no affinity."},
 		{"requests_refused", "warn",
 			"In the last minute, at least 10 requests, and a fifth of the listener's, were refused with an error that has no problem code of its " +
 				"own, such as `body_too_large`.",
@@ -250,6 +257,9 @@ func Catalog() []Description {
 		{"keys_not_repeating", "info",
 			"In a pool that keeps a cache, at least 200 requests in the last 10 s, and over 90 % of those with a key, had a new key. Only `roost status` lists this, as a remark.",
 			"If it lasts, remove request IDs and the like from the key."},
+		{"connections_spread", "info",
+			"In a pool that keeps a cache only by default, load has sent WebSockets or TCP connections of three keys away from their first homes in the last 10 min.",
+			"Write `keeps` in the pool."},
 		{"keys_spreading", "info",
 			"In a pool that keeps a cache, a key has several homes, although there is at most one request in flight for every two nodes. Only `roost status` lists this, as a remark.",
 			"Set the pool's `concurrency`. If a node serves one request at a time, set it to 1."},

@@ -24,7 +24,8 @@ const (
 type Traffic struct {
 	Listeners map[string]Listener
 	Pools     map[core.PoolID]Pool
-	Lookups   []core.SourceStatus // the look_up services that are failing
+	Affinity  map[core.PoolID]Affinity // only pools with some evidence
+	Lookups   []core.SourceStatus      // the look_up services that are failing
 }
 
 // Listener holds a listener's counts for the last minute.
@@ -61,6 +62,7 @@ func Find(s *core.Status, t *Traffic, now time.Time) []core.Problem {
 	f.certificates()
 	f.automaticCertificates()
 	f.pools()
+	f.affinity()
 	f.services()
 	if len(f.found) > 1 {
 		codes := Codes()

@@ -35,10 +35,12 @@ type Tracker interface {
 	Report(p *core.PoolView, now mono.Time) warm.Report
 	Busiest(core.PoolID) []warm.BusyKey
 	Failing(id core.PoolID, now mono.Time) []warm.FailingKey
+	KeylessRoutes(now mono.Time) []warm.KeylessRoute
+	SplitKeys(id core.PoolID, now mono.Time) int
 	Keys(core.PoolID) iter.Seq2[core.KeyHash, float64]
 }
 
-// Options holds the data sources of a Monitor. All fields except Refusals and Activity are required.
+// Options holds the data sources of a Monitor. All fields except Refusals, Activity, Config and AddressCounts are required.
 type Options struct {
 	Snapshot *atomic.Pointer[core.Snapshot]
 	Warm     Tracker            // only the Monitor may call these methods
@@ -49,6 +51,10 @@ type Options struct {
 	Activity *idle.Activity             // all requests must be noted in it
 	Lookups  func() []core.SourceStatus // returns the look_up services that are failing
 	Refusals func(func(rate.Refusal))   // see [rate.Limiter.Refusals]; only the Monitor may call it
+
+	// Config returns the configuration in use, and AddressCounts the host names that lead to several servers.
+	Config        func() *core.Config
+	AddressCounts func() map[string]int
 
 	// Services and ServiceLogs query the supervisor. They are called only for a service's screen.
 	Services    func(context.Context) ([]core.ServiceStatus, error)

@@ -43,6 +43,7 @@ func (m *Monitor) Describe(s *core.Status) {
 				HeldBack: m.heldBackKey(pool, show, now)}
 		}
 	}
+	t.Affinity = m.affinity(snapshot, mono.Of(now))
 	unused := &poolMeter{}
 	for i := range s.Pools {
 		pool := &s.Pools[i]

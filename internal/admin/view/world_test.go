@@ -67,6 +67,8 @@ type tracker struct {
 
 func (*tracker) Collect(*core.Snapshot, mono.Time) time.Duration     { return time.Second }
 func (k *tracker) Failing(core.PoolID, mono.Time) []warm.FailingKey  { return k.failing }
+func (k *tracker) KeylessRoutes(mono.Time) []warm.KeylessRoute       { return nil }
+func (k *tracker) SplitKeys(core.PoolID, mono.Time) int              { return 0 }
 func (k *tracker) Busiest(core.PoolID) []warm.BusyKey                { return k.report.Busiest }
 func (k *tracker) Counts(core.PoolID) warm.Counts                    { return k.counts }
 func (k *tracker) Report(*core.PoolView, mono.Time) warm.Report      { k.reports++; return k.report }

@@ -1,6 +1,10 @@
 package hostnames
 
 import (
+	"cmp"
+	"net/netip"
+	"slices"
+	"strings"
 	"time"
 
 	"roost/internal/core"
@@ -28,4 +32,28 @@ func (r *Resolver) Describe(s *core.Status) {
 	if first != nil {
 		s.Resolver = &core.ResolverStatus{Names: failing, FailingSince: first.failingSince, Error: first.err.Error()}
 	}
+}
+
+// AddressCounts returns the host names that seem to lead to several servers, and the number of those.
+func (r *Resolver) AddressCounts() map[string]int {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	counts := map[string]int{}
+	for _, n := range r.names {
+		if count := n.countServers(); count > 1 {
+			counts[n.host] = count
+		}
+	}
+	return counts
+}
+
+// countServers returns the number of the name's distinct IPv4 addresses, or else of its IPv6 addresses. One machine often has
+// an address of each family.
+func (n *name) countServers() int {
+	if len(n.addrs) < 2 || !n.isUsable() || strings.EqualFold(n.host, "localhost") {
+		return 0
+	}
+	all := slices.Compact(slices.SortedFunc(slices.Values(n.addrs), netip.Addr.Compare))
+	ipv4 := slices.DeleteFunc(slices.Clone(all), netip.Addr.Is6)
+	return cmp.Or(len(ipv4), len(all))
 }

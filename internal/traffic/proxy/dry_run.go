@@ -117,6 +117,7 @@ type Findings struct {
 	Scheme       string
 	MustRedirect bool // the listener redirects the request to HTTPS, unless a route names it
 	NewCookie    bool // the request has no key, and gets Roost's cookie
+	OnlySpare    bool // the browser may have withheld that cookie, so the response sets only its spare
 	StaleCookie  bool // the chosen node's response replaces that cookie
 	Caching      route.Caching
 	Coding       compress.Coding // of a response that is worth compressing
@@ -127,6 +128,6 @@ func (x *DryRun) Findings(now mono.Time) Findings {
 	if x.head != nil {
 		x.chooseCoding(nil, 0, false)
 	}
-	return Findings{Scheme: x.scheme(), MustRedirect: x.mustRedirect(), NewCookie: x.flags.keyGenerated,
+	return Findings{Scheme: x.scheme(), MustRedirect: x.mustRedirect(), NewCookie: x.flags.keyGenerated, OnlySpare: x.flags.cookieWithheld,
 		StaleCookie: x.Record.Node != "" && x.cookieIsStale(now), Caching: x.formOf(x.Reply).caching(x.Reply.Status), Coding: x.Coding}
 }

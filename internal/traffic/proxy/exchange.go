@@ -94,6 +94,8 @@ type Env struct {
 	Scratch   core.Scratch
 	// AdmitCompression reports whether there is capacity to compress a response. Nil means never.
 	AdmitCompression func() bool
+	// Keyless receives samples of the requests without a key. It may be nil.
+	Keyless func(core.KeylessSample)
 
 	covering []*core.Route // buffer of applyCovering
 }
@@ -115,6 +117,7 @@ type flags struct {
 	challenge      bool // the local reply answers an ACME challenge
 	sharedCookie   bool // the route's key is a cookie of Roost's that another pool also sets
 	setsCookie     bool // the response gets Roost's own cookie, whose value is Record.Key
+	cookieWithheld bool // the browser may have that cookie although the request lacks it, so only the spare may be set
 	keyGenerated   bool // the request came without a key, and is to get one
 	routeReplies   bool // the local reply is the route's own Reply
 	revalidated    bool // the response is a 304 for a copy that this proxy has compressed

@@ -99,6 +99,26 @@ func AppendFields(dst []byte, name string, value []byte, c *core.Cookie, https b
 	return append(AppendAttributes(dst, c, https), "\r\n"...)
 }
 
+// SpareSuffix ends the name of the spare cookie, which counts only in a request without the main one.
+const SpareSuffix = "-spare"
+
+// AppendSpare appends the Set-Cookie line of the spare for the cookie with the given name.
+func AppendSpare(dst []byte, name string, value []byte, c *core.Cookie, https bool) []byte {
+	dst = append(append(append(append(dst, "Set-Cookie: "...), name...), SpareSuffix+"="...), value...)
+	return append(AppendAttributes(dst, c, https), "\r\n"...)
+}
+
+// IsValue reports whether Roost may have issued a value, so that it is safe to send back.
+func IsValue(value string) bool {
+	return value != "" && len(value) <= Len && strings.Trim(value, "0123456789abcdef.") == ""
+}
+
+// InPath reports whether a browser sends a cookie with the attribute Path=scope to path (RFC 6265, 5.1.4). An empty scope is /.
+func InPath(path, scope string) bool {
+	rest, ok := strings.CutPrefix(path, scope)
+	return ok && (scope == "" || rest == "" || rest[0] == '/' || scope[len(scope)-1] == '/')
+}
+
 // AppendAttributes appends the attributes of a Set-Cookie field.
 func AppendAttributes(dst []byte, c *core.Cookie, https bool) []byte {
 	if c.Domain != "" {
@@ -112,7 +132,10 @@ func AppendAttributes(dst []byte, c *core.Cookie, https bool) []byte {
 	if c.MaxAge > 0 {
 		dst = strconv.AppendInt(append(dst, "; Max-Age="...), int64(c.MaxAge/time.Second), 10)
 	}
-	dst = append(append(dst, "; HttpOnly; SameSite="...), c.SameSite.String()...)
+	dst = append(dst, "; HttpOnly"...)
+	if c.SameSite != core.SameSiteUnset {
+		dst = append(append(dst, "; SameSite="...), c.SameSite.String()...)
+	}
 	if https || c.SameSite == core.SameSiteNone { // browsers reject None without Secure
 		dst = append(dst, "; Secure"...)
 	}

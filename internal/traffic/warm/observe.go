@@ -31,6 +31,7 @@ type timing struct {
 	length int32 // length of the untruncated key
 	node   core.NodeRef
 	result result
+	spread bool // see isSpreadConnection
 	name   [maxName]byte
 }
 
@@ -45,12 +46,15 @@ func (t *Tracker) Observe(a *core.Attempt, r *core.Record, rnd uint64, now mono.
 		if p != t.unknown && r.Reason == "" {
 			p.keyless.Add(1)
 		}
+		if isTCP := r.Method == ""; isTCP && r.Reason == "" && r.Route.MayLackKey() { // package proxy samples requests
+			t.ObserveKeyless(core.KeylessSample{Route: r.Route, Likeness: core.FromClient})
+		}
 		return
 	}
 	if oneIn := p.timeOneIn.Load(); uint64(uint32(rnd))*uint64(oneIn) < everything {
 		if c := t.timings.Claim(); c != nil {
 			c.Value = timing{pool: a.Pool, route: r.Route, key: a.Key, nanos: max(r.NodeNanos, r.Nanos-r.Queued), oneIn: oneIn, length: int32(len(r.Key)),
-				node: a.Node, result: resultOf(r)}
+				node: a.Node, result: resultOf(r), spread: isSpreadConnection(r, a.Why)}
 			copy(c.Value.name[:], r.Key)
 			c.Publish()
 		} else {

@@ -35,6 +35,7 @@ type pool struct {
 	busiest   busiest
 	failures  failures
 	widenedAt second
+	splits    splits
 
 	// Written on the request path; kept apart from the first fields to avoid false sharing.
 	cameHome atomic.Uint64 // not yet added to counts.Home; scaled by weightOne
@@ -205,14 +206,18 @@ func drop[K comparable, V any](m *map[K]V, gone func(K, V) bool) {
 }
 
 // countHome counts a sampled request by whether it went to the first home of its key, as if all nodes were healthy.
-func (p *pool) countHome(m *timing) {
+func (p *pool) countHome(m *timing, now mono.Time) {
 	if p.view.Settings.Keeps != core.KeepsCache {
 		return
 	}
 	var buffer [core.MaxHomes]core.NodeRef
-	if homes := p.view.Table.Homes(nil, m.key, buffer[:0]); len(homes) > 0 && homes[0] == m.node {
+	homes := p.view.Table.Homes(nil, m.key, buffer[:0])
+	if len(homes) > 0 && homes[0] == m.node {
 		p.counts.FirstHome += float64(m.oneIn)
-	} else {
-		p.counts.OtherNode += float64(m.oneIn)
+		return
+	}
+	p.counts.OtherNode += float64(m.oneIn)
+	if m.spread && len(homes) > 0 && p.view.Nodes[homes[0]].TakesKeys {
+		p.splits.add(m.key, now)
 	}
 }

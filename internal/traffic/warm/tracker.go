@@ -33,12 +33,15 @@ type Tracker struct {
 	recent  *recent
 	visits  queue.Queue[visit]
 	timings queue.Queue[timing]
+	keyless queue.Queue[core.KeylessSample]
 
 	snapshot     *core.Snapshot
 	byID         map[core.PoolID]*pool
 	byLive       map[*core.PoolLive]*pool
-	keys, others int     // totals over all pools
-	moves        []*move // oldest first
+	keys, others int                        // totals over all pools
+	moves        []*move                    // oldest first
+	foundAt      map[watchedRoute]mono.Time // the last sample with a key
+	missed       map[watchedRoute]*KeylessRoute
 	collectedAt  mono.Time
 	rankedAt     mono.Time
 	expiredAt    mono.Time
@@ -49,6 +52,9 @@ func New() *Tracker {
 	t := &Tracker{unknown: newPool(&core.PoolView{}), recent: new(recent), byID: map[core.PoolID]*pool{}, byLive: map[*core.PoolLive]*pool{}}
 	t.visits.Init(8 << 10)
 	t.timings.Init(1 << 10)
+	t.keyless.Init(256)
+	t.foundAt = map[watchedRoute]mono.Time{}
+	t.missed = map[watchedRoute]*KeylessRoute{}
 	t.byRef.Store(new([]*pool))
 	return t
 }
@@ -64,6 +70,7 @@ func (t *Tracker) Collect(s *core.Snapshot, now mono.Time) (wait time.Duration) 
 		t.rankedAt = t.collectedAt
 		t.expiredAt = t.collectedAt
 	}
+	isReloaded := t.snapshot != nil && s.Config != t.snapshot.Config
 	if s != t.snapshot {
 		t.follow(s)
 	}
@@ -71,15 +78,20 @@ func (t *Tracker) Collect(s *core.Snapshot, now mono.Time) (wait time.Duration) 
 		t.rank(before) // there were no requests until then, so the pause must not age the new ones
 	}
 	known := len(t.byID)
+	t.keyless.Drain(func(sample *core.KeylessSample) { t.countKeyless(sample, now) }) // first, so that a key in the same batch clears them
 	manyTimings := t.timings.Drain(func(m *timing) {
+		t.noteKeyFound(m.route, now)
 		if p := t.poolOf(m.pool); p != nil {
 			p.busiest.add(m)
 			if int(m.node) < len(p.view.Nodes) {
 				p.failures.add(m, now)
-				p.countHome(m)
+				p.countHome(m, now)
 			}
 		}
 	})
+	if isReloaded {
+		t.forgetRemovedRoutes(s)
+	}
 	if manyTimings || now.Sub(t.rankedAt) >= time.Second {
 		t.rank(now)
 	}

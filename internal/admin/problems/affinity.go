@@ -1,0 +1,134 @@
+package problems
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"roost/internal/admin/api"
+	"roost/internal/core"
+	"roost/internal/core/mono"
+	"roost/internal/traffic/warm"
+)
+
+const (
+	// The samples without a key that a problem needs, with and without a name that resembles the key's.
+	minNearMisses = 5
+	minKeyless    = 20
+	// keyLostAfter is how long a route that has had keys must be without them.
+	keyLostAfter = 30 * time.Second
+	// Fewer than minSplitKeys may be the endpoints of an application without rooms, such as /ws.
+	minSplitKeys = 3
+)
+
+// Affinity holds the evidence that a pool's keys do not keep its clients on one node.
+type Affinity struct {
+	Keyless []warm.KeylessRoute
+	// SharedName is the address of a node whose host name has several addresses, if a key was meant to choose among servers.
+	SharedName string
+	Addresses  int // of SharedName
+	SplitKeys  int // keys whose long connections were spread, if the pool keeps a cache only by default
+}
+
+func (f *finder) affinity() {
+	if len(f.traffic.Affinity) == 0 {
+		return
+	}
+	for i := range f.status.Pools {
+		p := &f.status.Pools[i]
+		a := f.traffic.Affinity[p.ID]
+		if len(p.Nodes) > 1 || a.SharedName != "" {
+			f.keysNotFound(p.ID, a.Keyless)
+		}
+		f.sharedName(p, &a)
+		if a.SplitKeys >= minSplitKeys {
+			text := fmt.Sprintf("In pool %s, connections with the same key went to different nodes under load, because the pool keeps a cache by default", p.ID)
+			f.add(api.LevelInfo, "connections_spread", poolSubject(p.ID, ""), text).
+				fix("Write keeps: rooms or keeps: sessions if they must meet on one node, or keeps: cache to confirm the default.")
+		}
+	}
+}
+
+// keysNotFound reports the pool's route with the strongest evidence against its key.
+func (f *finder) keysNotFound(pool core.PoolID, routes []warm.KeylessRoute) {
+	var worst *warm.KeylessRoute
+	likeness := core.NoEvidence
+	for i := range routes {
+		if like := f.evidenceAgainst(&routes[i]); like > likeness {
+			worst = &routes[i]
+			likeness = like
+		}
+	}
+	if worst == nil {
+		return
+	}
+	sample := &worst.Misses[likeness].Last
+	effect := fmt.Sprintf("Requests of route %s have no key, so they go to any node of pool %s", worst.Route.Name, pool)
+	if likeness == core.FromClient {
+		var keys []string
+		for _, k := range worst.Route.Keys {
+			keys = append(keys, k.Text)
+		}
+		f.add(api.LevelInfo, "key_not_found", poolSubject(pool, ""), effect+": none has had "+strings.Join(keys, " or ")).
+			fix("Compare the route's key with what clients send, and try a request with 'roost explain'.")
+		return
+	}
+	level := api.LevelInfo
+	if isStrong(sample) && worst.FoundAt == 0 {
+		level = api.LevelWarn
+	}
+	sent := keyPart(sample.SentIn, string(sample.Sent[:sample.SentLen]))
+	f.add(level, "key_not_found", poolSubject(pool, ""), fmt.Sprintf("%s: they have %q, not %q", effect, sent, keyPart(sample.Wanted.From, sample.Wanted.Name))).
+		fix("If that is the key, write %q in the route.", sent)
+}
+
+// evidenceAgainst returns the strongest likeness of which a route has had enough samples.
+func (f *finder) evidenceAgainst(r *warm.KeylessRoute) core.Likeness {
+	neverHadKey := r.FoundAt == 0
+	hasLostKey := mono.Of(f.now).Sub(r.FoundAt) >= keyLostAfter
+	for like := core.Respelled; like > core.FromClient; like-- {
+		m := &r.Misses[like]
+		if m.Count >= minNearMisses && (neverHadKey || (hasLostKey && isStrong(&m.Last))) {
+			return like
+		}
+	}
+	if neverHadKey && r.Misses[core.FromClient].Count >= minKeyless {
+		return core.FromClient
+	}
+	return core.NoEvidence
+}
+
+// isStrong reports whether a name is hardly there by chance. The scripts of third parties add cookies and parameters of all kinds.
+func isStrong(s *core.KeylessSample) bool {
+	return s.Likeness == core.Respelled || (s.Likeness == core.Similar && s.SentIn == core.FromField)
+}
+
+func keyPart(from core.KeySource, name string) string {
+	switch from {
+	case core.FromCookie:
+		return "cookie:" + name
+	case core.FromQuery:
+		return "query:" + name
+	}
+	return "header:" + name
+}
+
+func (f *finder) sharedName(p *core.PoolStatus, a *Affinity) {
+	for i := range p.Nodes {
+		n := &p.Nodes[i]
+		if a.SharedName == "" || n.Address != a.SharedName {
+			continue
+		}
+		level := api.LevelInfo
+		otherwise := "If they lead to one server, or to a service that needs no affinity, nothing is wrong."
+		if len(p.Nodes) == 1 { // the key then chooses nothing
+			level = api.LevelWarn
+			otherwise = "If they need no affinity, write key: none in the pool's routes."
+		}
+		host, _ := core.SplitHostName(n.Address)
+		text := fmt.Sprintf("The name %s has %d addresses, but is one node of pool %s, so a key may reach any of them", host, a.Addresses, p.ID)
+		f.add(level, "node_has_several_addresses", poolSubject(p.ID, n.ID), text).
+			fix("If they are replicas, write dns:%s, which makes each a node. %s", n.Address, otherwise)
+		return
+	}
+}

@@ -1,0 +1,98 @@
+package proxy
+
+import (
+	"strings"
+	"time"
+
+	"roost/internal/core"
+	"roost/internal/core/mono"
+	"roost/internal/traffic/likeness"
+)
+
+const (
+	// A pool gets one sample in each sampleEvery. After a pause, it gets sampleBurst at once, so that a quick test counts in full.
+	sampleEvery = 50 * time.Millisecond
+	sampleBurst = 40
+	// maxSampledPairs limits the cookies, and the parameters, that a sample compares with the key.
+	maxSampledPairs = 64
+)
+
+// sampleKeyless reports some of the requests without a key to Env.Keyless, if they suggest that the route's key is wrong.
+func (x *Exchange) sampleKeyless(now mono.Time) {
+	next := &x.Pool.Live.NextSampleAt
+	at := next.Load()
+	if now < at || x.Env.Keyless == nil {
+		return
+	}
+	if !next.CompareAndSwap(at, max(at, now.Add(-sampleBurst*sampleEvery)).Add(sampleEvery)) {
+		return
+	}
+	s := core.KeylessSample{Route: x.Record.Route}
+	for i := range x.head.Fields {
+		f := &x.head.Fields[i]
+		name := f.Name.In(x.text)
+		switch value := f.Value.In(x.text); {
+		case strings.EqualFold(name, "cookie"):
+			comparePairs(&s, core.FromCookie, value, ";")
+		case value != "":
+			compareName(&s, core.FromField, name)
+		}
+	}
+	comparePairs(&s, core.FromQuery, x.Request.Query, "&")
+	if s.Likeness == core.NoEvidence && x.shouldHaveKey() {
+		s.Likeness = core.FromClient
+	}
+	if s.Likeness != core.NoEvidence {
+		x.Env.Keyless(s)
+	}
+}
+
+// comparePairs calls compareName for each cookie or parameter in text that has a value.
+func comparePairs(s *core.KeylessSample, in core.KeySource, text, separator string) {
+	for n := 0; text != "" && n < maxSampledPairs; n++ {
+		var pair string
+		pair, text, _ = strings.Cut(text, separator)
+		if name, value, _ := strings.Cut(pair, "="); value != "" {
+			compareName(s, in, strings.TrimSpace(name))
+		}
+	}
+}
+
+// compareName records a name of the request in s, if it resembles the key more than the earlier ones.
+func compareName(s *core.KeylessSample, in core.KeySource, name string) {
+	for i := range s.Route.Keys {
+		for j := range s.Route.Keys[i].Ops {
+			op := &s.Route.Keys[i].Ops[j]
+			if op.From != core.FromField && op.From != core.FromCookie && op.From != core.FromQuery {
+				continue
+			}
+			like := likeness.Of(op, in, name)
+			isOtherCookie := op.From == core.FromCookie && in == core.FromCookie && name != op.Name
+			if like == core.NoEvidence && isOtherCookie && likeness.IsLoginCookie(name) {
+				like = core.OtherLogin
+			}
+			if like > s.Likeness {
+				s.Likeness = like
+				s.Wanted = op
+				s.SentIn = in
+				s.SentLen = uint8(copy(s.Sent[:], name))
+			}
+		}
+	}
+}
+
+// shouldHaveKey reports whether the request is unlike those of health checks, crawlers and anonymous visitors.
+func (x *Exchange) shouldHaveKey() bool {
+	agent := fieldValue(x.head, x.text, "user-agent")
+	for _, word := range [...]string{"bot", "Bot", "spider", "probe", "ealth", "heck", "onitor", "Prometheus", "Blackbox", "GoogleHC"} {
+		if strings.Contains(agent, word) {
+			return false
+		}
+	}
+	if rt := x.Record.Route; !rt.Reads(core.FromCookie) && !rt.Reads(core.FromQuery) {
+		return true
+	}
+	// A browser has no cookie or parameter until its user logs in or chooses a room, but then it also does more than read.
+	isRead := x.Request.Method == "GET" || x.Request.Method == "HEAD" || x.Request.Method == "OPTIONS"
+	return !isRead || fieldValue(x.head, x.text, "upgrade") != "" || fieldValue(x.head, x.text, "authorization") != ""
+}
