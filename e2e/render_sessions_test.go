@@ -129,6 +129,7 @@ func TestRenderedHAProxyCookieHasItsAttributes(t *testing.T) {
 			{"POST", nil, lax},
 			{"GET", []string{"Cookie: lb=from-the-application"}, ""},
 		},
+		"same_site: unset":  {{"GET", nil, "Path=/; HttpOnly"}, {"POST", []string{cross, page}, ""}},
 		"same_site: strict": {{"GET", nil, strict}, {"GET", []string{cross, page}, ""}},
 		"same_site: none, domain: shop.test, path: /app, max_age: 1h": {
 			{"POST", []string{cross, page}, "Domain=shop.test; Path=/app; Max-Age=3600; HttpOnly; SameSite=None; Secure"},

@@ -60,11 +60,11 @@ func (h *haproxy) markNewVisitors(r *core.Route, keyless string) {
 		withheld  = "\thttp-request unset-var(txn.roost_new) if "
 		crossSite = withheld + "{ req.fhdr(sec-fetch-site) -m str cross-site }"
 	)
-	if scope := first.Cookie.Path; scope != "" {
-		h.line("%s!{ path %s } !{ path_beg %s/ } %s", withheld, scope, strings.TrimSuffix(scope, "/"), keyless)
+	if first.Cookie.SameSite != core.SameSiteNone {
+		h.note("\t", "route %s: HAProxy sets no spare cookie, so a visitor whose first request is a POST from another site may change nodes", r.Name)
 	}
-	if first.Cookie.SameSite != core.SameSiteNone || first.Cookie.Path != "" {
-		h.note("\t", "route %s: HAProxy sets no spare cookie, so a new visitor may change nodes after a first request from which browsers withhold the cookie, such as a POST from another site", r.Name)
+	if first.Cookie.Path != "" {
+		h.note("\t", "route %s: HAProxy sets no spare cookie, so a request outside the cookie's path replaces the cookie", r.Name)
 	}
 	switch first.Cookie.SameSite {
 	case core.SameSiteNone:

@@ -310,3 +310,25 @@ func TestCookieWithALifetimeIsRenewedWhileInUse(t *testing.T) {
 	}
 	s.wantVisit(renewed, node)
 }
+
+func TestSpareCookieCountsOnlyWhileTheMainOneIsAbsent(t *testing.T) {
+	s := newSite(t, core.MissingSetCookie)
+	s.route().Cookie.SameSite = core.SameSiteStrict
+	s.begin("", "Sec-Fetch-Site: cross-site", "Sec-Fetch-Dest: document")
+	first, main := s.finish()
+	if main != "" || !s.x.flags.cookieWithheld {
+		t.Fatalf("a link from another site got the main cookie %q, want only the spare", main)
+	}
+	spare := "Cookie: s-spare=" + string(s.x.Record.Key)
+	for range 6 {
+		s.begin("", spare)
+		if node, set := s.finish(); node != first || set == "" {
+			t.Fatalf("the spare led to node %d and the main cookie %q, want node %d and a cookie", node, set, first)
+		}
+	}
+	other := (first + 1) % 3
+	s.begin("", fmt.Sprintf("%s; s=%024x.%012x", spare, 1, s.pool.Nodes[other].Tag))
+	if node, set := s.finish(); node != other || set != "" {
+		t.Errorf("both cookies led to node %d and the new cookie %q, want the main one's node %d and none", node, set, other)
+	}
+}
