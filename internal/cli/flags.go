@@ -86,8 +86,16 @@ func explainStrayArgument(cmd *cobra.Command, err error) error {
 		return err
 	}
 	arg := cmd.Flags().Arg(0)
+	if err := checkDash(arg); err != nil {
+		return err
+	}
+	return fmt.Errorf("'%s' takes only flags, and %q is not a flag; separate list items with commas, without spaces", cmd.CommandPath(), arg)
+}
+
+// checkDash rejects a flag whose dashes a word processor has replaced.
+func checkDash(arg string) error {
 	if name := strings.TrimLeft(arg, "\u2013\u2014\u2212"); name != arg {
 		return fmt.Errorf("%q begins with a typographic dash; type --%s", arg, name)
 	}
-	return fmt.Errorf("'%s' takes only flags, and %q is not a flag; separate list items with commas, without spaces", cmd.CommandPath(), arg)
+	return nil
 }

@@ -28,7 +28,7 @@ func TestFlagValuesAreParsedLikeSettings(t *testing.T) {
 		{"serve|--nodes|a:1|--homes|9.0", `"9" is out of range`},
 		{"serve|--nodes|a:1|--tcp=perhaps", "write true or false"},
 		{"serve|--nodes|a:1|--tcp=Yes|--key|path", "listener web has protocol: tcp"},
-		{"serve|--nodes|a:1|b:2", `"b:2" is not a flag; separate list items with commas, without spaces`},
+		{"serve|--nodes|a:1|b:2", `"b:2" is neither a flag nor a file; separate list items with commas, without spaces`},
 		{"serve|\u2013nodes|a:1", "typographic dash; type --nodes"},
 		{"serve|--nodes|a:1|--key|\u201cpath\u201d", "typographic quote"},
 		{"agent|--nodes|,|--join|", "the agent needs --join, and at least one of"},

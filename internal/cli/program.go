@@ -95,6 +95,9 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	if err == nil {
 		return exitOK
 	}
+	if better := suggestCommand(cmd, args, err); better != nil {
+		err = better
+	}
 	var f *failure
 	if !errors.As(err, &f) { // cobra's own errors are all usage errors
 		f = &failure{code: exitUsage, err: fmt.Errorf("%w; see 'roost --help'", explainStrayArgument(cmd, err))}

@@ -25,7 +25,8 @@ func renderCommand() *cobra.Command {
 		Use:   "render",
 		Short: "Print an equivalent configuration for nginx or HAProxy",
 		Long: "Render prints an nginx or HAProxy configuration equivalent to that of the running balancer, with its current nodes.\n" +
-			"With -c it reads a file instead. Omitted features are reported in comments and on standard error.\n" +
+			"With FILE or -c it reads that file instead, and if no balancer is running, ./roost.yaml.\n" +
+			"Omitted features are reported in comments and on standard error.\n" +
 			"With the setting 'render' the balancer keeps such a file up to date by itself.",
 		Example: "  roost render nginx > roost.new && mv roost.new /etc/nginx/conf.d/roost.conf && nginx -t && nginx -s reload\n" +
 			"  roost render haproxy -c roost.yaml > roost.cfg && haproxy -c -f roost.cfg",
@@ -33,7 +34,6 @@ func renderCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error { return cmd.Help() },
 	}
 	template := renderFor("template NAME", "another program, from a template", "the output of the template of render.NAME")
-	template.Args = arguments(1, 1)
 	template.Long += templateHelp
 	nginx := renderFor(core.Nginx, "nginx", "a file for the http context of nginx, such as one in conf.d")
 	nginx.Long += nginxHelp
@@ -116,20 +116,27 @@ func (r reportedCertificates) File(name string) (path string, obtained time.Time
 	return filepath.Join(r.cfg.State, "certificates", renewal.FileName(name)), *all[i].Obtained
 }
 
-func renderFor(name, program, what string) *cobra.Command {
+// renderFor returns a subcommand of render. use is its name, followed by NAME if an argument selects
+// the entry under render.
+func renderFor(use, program, what string) *cobra.Command {
 	o := online{output: "table"}
-	var file string
+	var flagFile string
+	required := strings.Count(use, " ")
 	cmd := &cobra.Command{
-		Use:   name,
+		Use:   use + " [FILE]",
 		Short: "Print a configuration for " + program,
 		Long: "Prints " + what + ".\n" +
-			"A file given with -c is checked as by 'roost check', with the same exit codes; nothing is printed if it has errors.",
-		Args: arguments(0, 0),
+			"A configuration file is checked as by 'roost check', with the same exit codes; nothing is printed if it has errors.",
+		Args: arguments(required, required+1),
 	}
-	cmd.Flags().StringVarP(&file, "config", "c", "", "configuration file of Roost, instead of the running balancer's")
+	cmd.Flags().StringVarP(&flagFile, "config", "c", "", "configuration file of Roost, instead of the running balancer's")
 	cmd.Flags().StringVar(&o.socket, "socket", "", "unix socket of the balancer, or $ROOST_SOCKET (default: auto-detected)")
 	print := func(cmd *cobra.Command, cfg *core.Config, acme *core.ACMEStatus) error {
-		out, err := renderText(cmp.Or(cmd.Flags().Arg(0), name), cfg, acme)
+		name := use
+		if required > 0 {
+			name = cmd.Flags().Arg(0)
+		}
+		out, err := renderText(name, cfg, acme)
 		if err != nil {
 			return &failure{code: exitFail, err: err}
 		}
@@ -142,8 +149,12 @@ func renderFor(name, program, what string) *cobra.Command {
 		return nil
 	}
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		file, err := namedFile(flagFile, args[required:])
+		if err != nil {
+			return err
+		}
 		if file == "" {
-			return o.run(func(cmd *cobra.Command, c *client.Client, _ []string) error {
+			err := o.run(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 				cfg, diags, err := runningConfig(cmd.Context(), c)
 				if err != nil {
 					return err
@@ -158,9 +169,13 @@ func renderFor(name, program, what string) *cobra.Command {
 				}
 				return print(cmd, cfg, s.ACME)
 			})(cmd, args)
+			if !o.fallsBackToFile(cmd, err) {
+				return err
+			}
+			file = defaultFile
 		}
 		if o.socket != "" {
-			return usage("-c and --socket cannot be used together")
+			return usage("a configuration file and --socket cannot be used together")
 		}
 		cfg, diags, err := config.Load(file)
 		if err != nil {

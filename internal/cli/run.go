@@ -68,6 +68,9 @@ func runCommand() *cobra.Command {
 		if listen != "" {
 			f.Listen = []string{listen}
 		}
+		if f.Port == "" && isYAMLName(args[0]) {
+			return usage("'roost run' reads no configuration file; %s", serveHint)
+		}
 		if f.Port == "" {
 			return usage("--port is missing: the port that the program binds, e.g. --port 3000")
 		}

@@ -48,9 +48,20 @@ func TestScript(t *testing.T) {
 		Dir:           "testdata/script",
 		UpdateScripts: *update,
 		Setup:         setup,
+		Condition:     condition,
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){"exits": exits, "ready": ready, "hold": holdRequest, "release": releaseRequests,
 			"masked": masked, "until": until, "upgraded": upgraded, "end": end},
 	})
+}
+
+// condition evaluates [exists:PATH].
+func condition(text string) (bool, error) {
+	path, ok := strings.CutPrefix(text, "exists:")
+	if !ok {
+		return false, fmt.Errorf("unknown condition %q", text)
+	}
+	_, err := os.Stat(path)
+	return !errors.Is(err, os.ErrNotExist), nil
 }
 
 func setup(e *testscript.Env) error {

@@ -56,6 +56,12 @@ func (s *source) register(fs *pflag.FlagSet) {
 	fs.StringVar(&s.flags.LogFormat, "log-format", "", "text or json (default text)")
 }
 
+// takeFile accepts the configuration file as an argument, in place of -c. args has at most one element.
+func (s *source) takeFile(args []string) (err error) {
+	s.file, err = namedFile(s.file, args)
+	return err
+}
+
 // load reads the configuration and prints its diagnostics. If they include errors, the returned
 // failure has no message of its own.
 func (s *source) load(fs *pflag.FlagSet, stderr io.Writer) (*core.Config, error) {
@@ -69,7 +75,7 @@ func (s *source) load(fs *pflag.FlagSet, stderr io.Writer) (*core.Config, error)
 			}
 		})
 		if len(clash) > 0 {
-			return nil, usage("%s cannot be used with -c: put all settings in the file", strings.Join(clash, ", "))
+			return nil, usage("%s cannot be used with a configuration file: put all settings in the file", strings.Join(clash, ", "))
 		}
 	} else {
 		if !fs.Changed("nodes") {

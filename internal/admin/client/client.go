@@ -79,6 +79,10 @@ func (c *Client) IfMatch(etag string) *Client {
 // ErrUnreachable is matched by the errors returned when no balancer responds.
 var ErrUnreachable = errors.New("no balancer answers")
 
+// ErrNotRunning is matched in addition to ErrUnreachable if nothing listens at any address. A timeout
+// or a denied permission does not match it.
+var ErrNotRunning = errors.New("no balancer is running")
+
 // Problem is an error response from the balancer.
 type Problem struct{ Problem api.Problem }
 

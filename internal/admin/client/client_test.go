@@ -231,6 +231,12 @@ func TestFirstReachableSocketIsUsed(t *testing.T) {
 	if !errors.Is(err, client.ErrUnreachable) || !strings.HasPrefix(err.Error(), want) {
 		t.Errorf("Status without a reachable socket:\ngot  %v\nwant %v", err, want)
 	}
+	if errors.Is(err, client.ErrNotRunning) {
+		t.Errorf("Status with an unusable socket = %v, which must not match ErrNotRunning", err)
+	}
+	if _, err := newClient(t, client.Options{Sockets: []string{absent, dead}}).Status(t.Context()); !errors.Is(err, client.ErrNotRunning) {
+		t.Errorf("Status with an absent and a stale socket = %v, want ErrNotRunning", err)
+	}
 }
 
 // staleSocket returns the path of a socket without a listener, as a killed process leaves behind.

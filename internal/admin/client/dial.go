@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"syscall"
 
@@ -125,7 +126,10 @@ func (n *unreachable) Error() string {
 	return b.String()
 }
 
-func (n *unreachable) Is(target error) bool { return target == ErrUnreachable }
+func (n *unreachable) Is(target error) bool {
+	mayBeRunning := func(err error) bool { return !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ECONNREFUSED) }
+	return target == ErrUnreachable || (target == ErrNotRunning && !slices.ContainsFunc(n.errs, mayBeRunning))
+}
 
 // dialReason returns a short explanation of a dial error.
 func dialReason(err error) string {
