@@ -35,7 +35,11 @@ func (s *Server) handle(out http.ResponseWriter, r *http.Request, in connInfo) {
 		h.Set("Connection", "close") // unauthenticated clients must not hold the few connections
 	}
 	if f := s.check(w, r, in, from); f != nil {
-		f.write(w)
+		if isBrowserVisit(r) {
+			f.writePage(w)
+		} else {
+			f.write(w)
+		}
 		return
 	}
 	http.NewResponseController(out).SetReadDeadline(time.Time{}) // the body is read; later reads only detect a disconnect

@@ -3,8 +3,8 @@
 // /api/v1/openapi.json).
 //
 // Before a handler runs, the request's host name, origin, token, route and body are checked, in
-// that order. Every rejection is sent as problem details (RFC 9457) with a code for scripts. Tokens
-// are never logged.
+// that order. Every rejection is sent as problem details (RFC 9457) with a code for scripts, except
+// that a browser gets a page outside the API. Tokens are never logged.
 //
 // Any process that can connect to the unix socket has full access. Only the socket's file mode
 // protects it.
