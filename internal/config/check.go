@@ -48,6 +48,7 @@ func (d *decoder) config(root *yaml.Node) (*core.Config, Diagnostics) {
 	d.checkOpenAnnounced(f)
 	d.checkServices(f)
 	d.checkReachability(f)
+	d.checkForgottenProtocol(f)
 	if shared := func(l *listenerDraft) bool { return l.shared.written() }; hasCertificates(&f.tls) && !slices.ContainsFunc(f.listeners, shared) {
 		d.warn(f.tlsAt, CodeUnusedTLS, "write tls: true in a listener", "no listener uses these certificates: each uses clear text or has its own")
 	}

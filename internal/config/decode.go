@@ -348,9 +348,9 @@ func (d *decoder) knownMembers(v value, settings []setting) []member {
 			taken[n] = true
 			return true
 		}
-		fix := cmp.Or(hints[key.n], foreignHint(key.n.Value), didYouMean(key.n.Value, settingNames(settings)))
-		if fix == "" {
-			fix = misplacedHint(key.n.Value)
+		fix := cmp.Or(hints[key.n], foreignHint(key.n.Value))
+		if fix == "" && d.found.count(Error) <= maxDiagnostics {
+			fix = unknownSettingHint(v, key.n.Value, settingNames(settings))
 		}
 		d.fail(key, CodeUnknown, fix, "unknown setting %s", quoted(key.n.Value))
 		return false
@@ -397,22 +397,6 @@ func (d *decoder) findSetting(written []member, s *setting) (name string, m memb
 		return s.oldName, old, true
 	}
 	return s.name, m, ok
-}
-
-// misplacedHint returns a hint that lists the sections in which a misplaced setting is valid.
-func misplacedHint(name string) string {
-	var places []string
-	for _, s := range settings() {
-		if place, ok := strings.CutSuffix(s.name, "."+name); ok {
-			places = append(places, place)
-		} else if i := strings.LastIndexByte(s.name, '.'); i > 0 && name != "" && name == s.oldName {
-			places = append(places, s.name[:i])
-		}
-	}
-	if len(places) == 0 {
-		return ""
-	}
-	return "it belongs under " + strings.Join(places, ", or under ")
 }
 
 // position returns the node that diagnostics about omissions in v point to. It returns nil for the
@@ -651,6 +635,9 @@ func (d *decoder) wrongKind(v value) {
 	}
 	if name, _, ok := strings.Cut(v.n.Value, ":"); ok && v.n.Kind == yaml.ScalarNode && isVariable(name) {
 		fix = "add a space after the colon"
+	}
+	if example := shapeHint(v); example != "" && (fix == "" || plainAddress.MatchString(v.n.Value)) {
+		fix = example
 	}
 	if isNull(v.n) {
 		is = "empty"

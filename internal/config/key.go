@@ -3,6 +3,7 @@ package config
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -154,7 +155,25 @@ func (d *decoder) failTemplate(v value, text string, err error, code Code, pathO
 		code = CodeCapture
 		written = "{" + written + "}"
 	}
-	d.fail(v.atOffset(se.Off), code, cmp.Or(hint(written), didYouMean(se.Got, se.Known)), "%s", hidePasswords(se.Msg))
+	fix := cmp.Or(hint(written), didYouMean(se.Got, se.Known))
+	if fix == "" && code == CodeKey && text == se.Got {
+		fix = bareNameHint(text)
+	}
+	d.fail(v.atOffset(se.Off), code, fix, "%s", hidePasswords(se.Msg))
+}
+
+// bareName matches the usual names of headers, cookies and parameters.
+var bareName = regexp.MustCompile(`^[A-Za-z_][\w.-]{0,39}$`)
+
+// bareNameHint returns the remedy for a key that is a name without its source, or "".
+func bareNameHint(name string) string {
+	switch {
+	case !bareName.MatchString(name):
+		return ""
+	case strings.HasPrefix(lowerASCII(name), "x-"):
+		return "write header:" + name
+	}
+	return fmt.Sprintf("write header:%[1]s, cookie:%[1]s or query:%[1]s", name)
 }
 
 // checkKeyNames warns about a name that looks like an expression, as in {query:room|lower}. Such a
