@@ -70,16 +70,16 @@ func (f *finder) locateFailures(pool core.PoolID, t *Pool) (where, fix string) {
 			return ", most of them with the key " + k.Shown + " at " + string(t.FailingNode), "Either can be the cause. Try another key on that node."
 		}
 		if k.ErrorShare > 0.75 {
-			return ", most of them with the key " + k.Shown, "Look for that key in the access log."
+			return ", most of them with the key " + k.Shown, f.withAccessLog("Look for that key in the access log.")
 		}
 	}
 	switch {
 	case explained > 0.5:
-		return ", most of them with a few keys", "Look for the failing keys in the access log."
+		return ", most of them with a few keys", f.withAccessLog("Look for the failing keys in the access log.")
 	case t.FailingNode != "":
 		return ", most of them at " + string(t.FailingNode), "Check that node, or run 'roost nodes drain" + PoolFlag(f.status, pool) + " " + string(t.FailingNode) + "'."
 	}
-	return "", "Look for the status and the reason in the access log."
+	return "", f.withAccessLog("Look for the status and the reason in the access log.")
 }
 
 const (

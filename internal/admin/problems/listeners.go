@@ -49,7 +49,7 @@ func (f *finder) listeners() {
 		}
 		if n := recent.Refusals["auth_failed"] + recent.Refusals["auth_timeout"] + recent.Refusals["auth_unavailable"]; n > 0 {
 			f.errorf("auth_failing", subject, "Listener %s refused %s in the last minute, because the authentication service failed or was too slow", l.Name,
-				human.Count(n, "request")).fix("Restore the service. The access log has its pool and the cause.")
+				human.Count(n, "request")).fix("Restore the service. %s", f.withAccessLog("The access log has its pool and the cause."))
 		}
 	}
 }
@@ -66,12 +66,27 @@ func (f *finder) refusals(listener core.Subject, code string, n, requests uint64
 			fix("If all nodes are full, add some or raise limits.in_flight. Otherwise find the key in 'roost top': a session, a room or a failing key does not use other nodes.")
 	case !many(n, requests):
 	case code == "no_route":
-		f.warnf(code, listener, "%s, because no route matches them", refused).fix("Find them in the access log, and try one with 'roost explain'.")
+		f.warnf(code, listener, "%s, because no route matches them", refused).
+			fix("%s", f.withAccessLog("Find them in the access log, and try one with 'roost explain'."))
 	case code == "key_missing":
-		f.warnf(code, listener, "%s, because they have no key", refused).fix("Find them in the access log, and try one with 'roost explain'.")
+		f.warnf(code, listener, "%s, because they have no key", refused).
+			fix("%s", f.withAccessLog("Find them in the access log, and try one with 'roost explain'."))
+	case isNotHTTP(code):
+		f.warnf("requests_refused", listener, "%s with the error %s, because they are not HTTP", refused, code).
+			fix("If the clients use MQTT or another protocol, write protocol: tcp in the listener. If they use TLS or send a PROXY header, set its tls or proxy_protocol.")
 	default:
-		f.warnf("requests_refused", listener, "%s with the error %s", refused, code).fix("Find them in the access log. The reference explains the error.")
+		f.warnf("requests_refused", listener, "%s with the error %s", refused, code).
+			fix("%s", f.withAccessLog("Find them in the access log. The reference explains the error."))
 	}
+}
+
+// isNotHTTP reports whether an error code is typical of the first bytes of another protocol.
+func isNotHTTP(code string) bool {
+	switch code {
+	case "method_invalid", "method_too_long", "bare_lf", "bare_cr", "http09", "version_invalid":
+		return true
+	}
+	return false
 }
 
 // reportedElsewhere reports whether an error code is no refusal, or is the effect of a problem that

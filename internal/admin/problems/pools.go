@@ -306,12 +306,7 @@ func (f *finder) poolTraffic(p *core.PoolStatus) {
 	f.failingKeys(p.ID, t.Keys)
 	f.newKeys(p, &t)
 	f.busyKeys(p.ID, &t)
-	if t.Failed >= minFailures && t.Failed > ToleratedErrors*t.Requests {
-		where, fix := f.locateFailures(p.ID, &t)
-		share := t.Failed / max(t.Requests, t.Failed)
-		f.warnf("requests_failing", subject, "In pool %s, %s of the requests fail%s", p.ID, human.PercentClamped(share, 0), where).
-			since(t.FailingSince).errorIf(share >= 0.5).fix("%s", fix)
-	}
+	f.failingRequests(p, &t)
 	if t.Repeated >= minRepeated && t.Busy > toleratedBusy*t.Repeated {
 		f.warnf("homes_busy", subject, "In pool %s, %s of the requests go to a cold node, because their homes are busy", p.ID,
 			human.PercentClamped(t.Busy/t.Repeated, 0)).fix("Add nodes, or raise the pool's limits.")
