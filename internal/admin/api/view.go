@@ -53,6 +53,8 @@ type View struct {
 	Groups  *Groups      `json:"groups,omitempty" doc:"set for a pool with moves that has long connections or no requests; it matters more than keys and came_home"`
 	Origin  string       `json:"origin,omitempty" doc:"for the pool of an announced service, its domains and agents" example:"Announced for wiki.example.com by web1 and web2."`
 
+	RouteKeys string `json:"route_keys,omitempty" doc:"on the screen of a pool, the keys of its routes" example:"Route app: key header:X-User."`
+
 	Limited []Limited `json:"limited,omitempty" doc:"up to 20 keys and clients that rate limits have refused, most refusals first; on the screen of a pool, only those of its routes"`
 
 	Nodes     []ViewNode     `json:"nodes" doc:"the pool's nodes, sorted by name so that their indexes are stable"`
@@ -115,6 +117,7 @@ type Totals struct {
 // first, and the last step is still in progress.
 type History struct {
 	StepSeconds int       `json:"step_seconds"`
+	Start       time.Time `json:"start,omitzero" doc:"when the oldest step began; earlier releases omit it"`
 	CameHome    []float64 `json:"came_home" doc:"the lowest affinity hit rate in each step, 0 to 1; -1 if no request was counted"`
 	Rate        []float64 `json:"rate"`
 
@@ -164,7 +167,7 @@ type Figures struct {
 	MovedHere   int     `json:"moved_here" doc:"warm keys that moved here from another node in the last hour"`
 	Connections int64   `json:"connections"`
 	Errors      float64 `json:"errors" doc:"share of requests that failed, 0 to 1"`
-	Left        int     `json:"left" doc:"keys that moved away in the last hour; not included in warm"`
+	Left        int     `json:"left" doc:"keys that moved away in the last hour, and those of an unhealthy node that will move with their next request; not included in warm"`
 
 	Open   int `json:"open,omitempty" doc:"with groups: long connections from all balancers"`
 	Share  int `json:"share,omitempty" doc:"with groups: the node's fair number of connections"`

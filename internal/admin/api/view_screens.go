@@ -21,7 +21,7 @@ type Item struct {
 	Kind   string `json:"kind" enum:"listener,route,pool,service,certificate,member"`
 	Name   string `json:"name"`
 	State  string `json:"state" doc:"a few words" example:"3 of 4 nodes healthy"`
-	Detail string `json:"detail,omitempty" doc:"its address, match, domains or agents" example:"api.example.com/v1/* → api"`
+	Detail string `json:"detail,omitempty" doc:"its address, match and key, domains or agents" example:"api.example.com/v1/* → api"`
 
 	Level    string `json:"level" enum:"info,warn,error" doc:"the severity of its worst problem; info if it has none. A route has the level of its pool"`
 	Problems int    `json:"problems,omitempty" doc:"the number of its problems"`

@@ -22,7 +22,7 @@ function describeState(node) {
 }
 
 function describeKeys(node) {
-  return keyCount(node.warm) + " warm" + (node.moved_here ? `, ${keyCount(node.moved_here)} moved here` : "") + (node.left ? `, ${keyCount(node.left)} moved away` : "");
+  return keyCount(node.warm) + " warm" + (node.moved_here ? `, ${keyCount(node.moved_here)} moved here` : "") + (node.left ? `, ${keyCount(node.left)} moved away or lost` : "");
 }
 const describeNode = node => `${node.id}, ${describeState(node)}. ${view.groups ? "Connections: " + describeLoad(node) : "Keys: " + describeKeys(node)}.`;
 
@@ -66,7 +66,7 @@ function showHeader() {
   document.title = `${level === "info" ? "" : "(!) "}${view.pool || view.service?.id || "Overview"} · Roost`;
   setProse($("headline").firstChild, text);
   $("headline").className = level;
-  setProse($("origin"), view.origin ?? "");
+  setProse($("origin"), [view.origin, view.route_keys].filter(Boolean).join(" "));
   // Do not interrupt a screen reader if only the numbers changed.
   const gist = short.replace(/(^| )[\d,.]+(?= )/g, "");
   if (gist !== spokenGist) setText($("spoken"), short);
@@ -94,6 +94,8 @@ function choosePool(id) {
   location.hash = screenOf({ pool: id });
 }
 
+const MIN_CHART_SECONDS = 300;
+
 function showTotals() {
   const { totals, history } = view, home = totals.came_home;
   $("hero").className = !home || (totals.new_keys ?? 0) + (totals.no_key ?? 0) > .5 ? "soft" : home.share < .95 ? "warn" : "info";
@@ -112,12 +114,15 @@ function showTotals() {
   $("connections").parentNode.hidden = !totals.connections;
 
   const shares = history.came_home ?? [], rates = history.rate ?? [], counted = shares.filter(share => share >= 0);
-  const seconds = rates.length * history.step_seconds, span = "last " + (seconds >= 3600 ? "hour" : duration(seconds));
+  // The last step is still in progress. In the first minutes, the lines fill only the right part of their charts.
+  const step = history.step_seconds, seconds = Math.max(1, history.start ? secondsSince(history.start) : rates.length * step);
+  const span = "last " + (seconds >= 3600 - step ? "hour" : duration(seconds));
+  const xOf = i => 100 - 100 * Math.max(0, seconds - i * step) / Math.max(seconds, MIN_CHART_SECONDS);
   const lowest = Math.min(1, ...counted), highest = Math.max(0, ...rates);
   setText($("shareSpan"), counted.length ? `${span}, lowest ${sharePoints(lowest)}\u00a0%` : "");
   setText($("rateSpan"), highest ? `${span}, highest ${number(highest)}` : "");
-  showLine($("shareLine"), shares, history.came_home_floor, 1, share => whole(share * 100) + "\u00a0%");
-  showLine($("rateLine"), rates, 0, history.rate_ceiling, whole);
+  showLine($("shareLine"), shares, xOf, history.came_home_floor, 1, share => whole(share * 100) + "\u00a0%");
+  showLine($("rateLine"), rates, xOf, 0, history.rate_ceiling, whole);
 }
 
 // A key that is warm on several nodes comes home on all of them, which hides that it has spread.
@@ -137,16 +142,16 @@ function describeShare(home) {
   return "of requests with a repeated key found it warm." + (causes.length ? ` ${causes.join("; ")}.` : "");
 }
 
-// Negative values are gaps.
-function showLine(svg, values, low, high, format) {
+// Negative values are gaps. xOf returns the position at which a step begins.
+function showLine(svg, values, xOf, low, high, format) {
   const scale = svg.previousElementSibling;
   setText(scale.firstChild, format(high));
   setText(scale.lastChild, format(low));
-  if (values.length === 1) values = [values[0], values[0]];
+  values = [...values, ...values.slice(-1)]; // the last step lasts until now
   let area = "", line = "";
   values.forEach((value, i) => {
     if (value < 0) return;
-    const x = i / (values.length - 1) * 100, point = `${x} ${(high - value) / (high - low) * 100}`, first = !(values[i - 1] >= 0);
+    const x = xOf(i), point = `${x} ${(high - value) / (high - low) * 100}`, first = !(values[i - 1] >= 0);
     line += (first ? "M" + point : "") + "L" + point;
     area += (first ? `M${x} 100` : "") + "L" + point + (values[i + 1] >= 0 ? "" : "V100Z");
   });
@@ -214,7 +219,7 @@ function showNodes() {
 
   const order = $("order").value, field = view.groups && order === "warm" ? "open" : order;
   const rank = order === "problem" ? severity : node => node[field] ?? 0;
-  const titles = view.groups ? ["Connections", "Share", "Groups", "Of share"] : ["Warm keys", "Moved here", "Moved away", "Req/s"];
+  const titles = view.groups ? ["Connections", "Share", "Groups", "Of share"] : ["Warm keys", "Moved here", "Moved or lost", "Req/s"];
   titles.forEach((title, i) => setText($("nodeColumns").cells[2 + i], title));
   setText($("order").options[2], view.groups ? "Most connections" : "Most keys");
   const nodes = view.nodes.filter(node => !$("onlyProblems").checked || severity(node)).sort((a, b) => rank(b) - rank(a));

@@ -183,7 +183,7 @@ func (s *scene) nodesIn(v *api.View, state string) (h api.Headline) {
 // keysOf describes where the keys of unavailable nodes went. It returns "" if no key has moved.
 func (s *scene) keysOf(nodes []api.ViewNode, cause warm.Cause) string {
 	var moves []*warm.Move
-	var waiting bool // some keys will move only with their next request
+	var waiting int // keys that will move only with their next request
 	for _, n := range nodes {
 		var moved float64
 		for i := range s.report.Moves {
@@ -195,13 +195,18 @@ func (s *scene) keysOf(nodes []api.ViewNode, cause warm.Cause) string {
 				moved = moved + m.Keys
 			}
 		}
-		waiting = waiting || n.Warm+n.Left > s.roundKeys(moved)
+		waiting += max(n.Warm+n.Left-s.roundKeys(moved), 0)
 	}
 	if len(moves) == 0 {
 		return ""
 	}
 	began := slices.MinFunc(moves, func(a, b *warm.Move) int { return cmp.Compare(a.First, b.First) }).First
 	text := s.movedText(moves...)
+	if waiting > 0 && !s.meter.sampled { // the nodes' rows count the waiting keys too
+		keys, targets := movedKeys(moves)
+		moved := s.roundKeys(keys)
+		text = fmt.Sprintf("%s of %s moved to %s so far", human.Thousands(moved), human.Count(moved+waiting, "key"), targetText(targets))
+	}
 	for i := range s.report.Moves {
 		if m := &s.report.Moves[i]; m.Last >= began && !slices.Contains(moves, m) {
 			return text
@@ -210,8 +215,8 @@ func (s *scene) keysOf(nodes []api.ViewNode, cause warm.Cause) string {
 	switch {
 	case s.meter.sampled:
 		return text + "; no other keys moved in the sample"
-	case waiting:
-		return text + " so far; other nodes kept their keys"
+	case waiting > 0:
+		return text + "; other nodes kept their keys"
 	}
 	return text + "; all others stayed"
 }

@@ -36,7 +36,7 @@ func TestHeadlines(t *testing.T) {
 			func(w *world) { serve(w); w.keys.counts = warm.Counts{Home: 2, Busy: 1, Sampled: true} }},
 		{failed + " 1,234 keys moved to 2 other nodes; all others stayed.", fail},
 		{failed + " 1,234 keys moved to 2 other nodes.", func(w *world) { fail(w); w.move(warm.Pinned, "", 1, "n0") }},
-		{failed + " 1,234 keys moved to 2 other nodes so far; other nodes kept their keys.", func(w *world) { fail(w); w.keys.report.Nodes[1].Left = 2000 }},
+		{failed + " 1,234 of 2,000 keys moved to 2 other nodes so far; other nodes kept their keys.", func(w *world) { fail(w); w.keys.report.Nodes[1].Left = 2000 }},
 		{failed + " About 1,200 keys moved to other nodes; no other keys moved in the sample.", func(w *world) { fail(w); w.keys.counts.Sampled = true }},
 		{failed, func(w *world) { fail(w); w.move(warm.Returned, "n1", 1234, "n1"); kill(w, 0, 1) }},
 		{"error: Pool p1 has no healthy node; the last to fail was n2: refused.", func(w *world) { kill(w, 1, 0, 1, 2); kill(w, 0, 1) }},

@@ -6,6 +6,7 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
+	"roost/internal/core/mono"
 )
 
 const (
@@ -84,6 +85,12 @@ func (h *history) view(uptime time.Duration, present *api.Totals) api.History {
 	}
 	v.RateCeiling = roundUp(max(slices.Max(v.Rate), 1))
 	return v
+}
+
+// historyStart returns the time of day at which the oldest step of a view began.
+func historyStart(started, now time.Time) time.Time {
+	expired := max(int(now.Sub(started)/historyStep)-historySteps+1, 0)
+	return mono.CurrentOffset().UTC(mono.Of(started.Add(time.Duration(expired) * historyStep))).Truncate(time.Second)
 }
 
 // noHistory returns a history without steps.

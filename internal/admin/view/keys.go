@@ -152,10 +152,8 @@ func causeText(m *warm.Move) string {
 	return "Nodes, weights or pins changed"
 }
 
-// movedText summarizes moves that have the same cause.
-func (s *scene) movedText(moves ...*warm.Move) string {
-	var keys float64
-	var targets []core.NodeID
+// movedKeys returns the number of keys in moves that have the same cause, and the nodes that have them now.
+func movedKeys(moves []*warm.Move) (keys float64, targets []core.NodeID) {
 	for _, m := range moves {
 		for _, to := range m.To {
 			if !slices.ContainsFunc(moves, func(next *warm.Move) bool { return next != m && next.Node == to.Node }) { // avoid counting keys that moved twice
@@ -165,13 +163,24 @@ func (s *scene) movedText(moves ...*warm.Move) string {
 		}
 	}
 	slices.Sort(targets)
-	switch targets = slices.Compact(targets); {
+	return keys, slices.Compact(targets)
+}
+
+// movedText summarizes moves that have the same cause.
+func (s *scene) movedText(moves ...*warm.Move) string {
+	keys, targets := movedKeys(moves)
+	switch {
 	case moves[0].Cause == warm.Returned:
 		return s.countKeys(keys) + " moved back"
 	case s.meter.sampled: // a sample may miss some destination nodes
 		return s.countKeys(keys) + " moved to other nodes"
-	case len(targets) == 1:
-		return s.countKeys(keys) + " moved to " + string(targets[0])
 	}
-	return s.countKeys(keys) + " moved to " + human.Count(len(targets), "other node")
+	return s.countKeys(keys) + " moved to " + targetText(targets)
+}
+
+func targetText(targets []core.NodeID) string {
+	if len(targets) == 1 {
+		return string(targets[0])
+	}
+	return human.Count(len(targets), "other node")
 }

@@ -71,6 +71,9 @@ func TestDipExpiresFromTotalsAfterTenSecondsAndHistoryAfterAnHour(t *testing.T) 
 			t.Errorf("after the dip: CameHome %+v, history %+v; want share 1, the history [-1 1 1 0.9] and rate 9", v.Totals.CameHome, v.History)
 		}
 		w.pass(3600, steady)
+		if age := time.Since(w.look("").History.Start); age < time.Hour-historyStep || age > time.Hour {
+			t.Errorf("the full history began %v ago, want within one step of an hour", age)
+		}
 		if h := w.look("").History; len(h.CameHome) != historySteps || slices.Min(h.CameHome) != 1 || slices.Max(h.Rate) != 9 {
 			t.Errorf("history an hour later = %+v, want %d steps with share 1, and a peak rate of 9", h, historySteps)
 		}

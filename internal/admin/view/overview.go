@@ -90,12 +90,17 @@ func (s *scene) routeItems() (items []api.Item) {
 		l := &s.snapshot.Listeners[i]
 		inMatch := l.Settings.Variables.In(".match.")
 		inRedirect := l.Settings.Variables.In(".redirect")
+		inKey := l.Settings.Variables.In(".key")
 		for _, r := range l.Routes {
 			if l.Retired || seen[r.Name] {
 				continue
 			}
 			seen[r.Name] = true
-			items = append(items, api.Item{Kind: api.KindRoute, Name: r.Name, State: "→ " + inRedirect.Hide(destination(r)), Detail: inMatch.Hide(matchText(&r.Match)), Pool: r.PoolID,
+			detail := inMatch.Hide(matchText(&r.Match))
+			if r.Reply == nil {
+				detail += "; " + keyText(r, inKey)
+			}
+			items = append(items, api.Item{Kind: api.KindRoute, Name: r.Name, State: "→ " + inRedirect.Hide(destination(r)), Detail: detail, Pool: r.PoolID,
 				Level: s.problemSummaries.of(api.KindPool, string(r.PoolID)).level, Counted: true, Traffic: s.countedTraffic(routeRequests, routeFailed, r.Name)})
 		}
 	}

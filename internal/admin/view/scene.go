@@ -69,6 +69,8 @@ func (s *scene) view() *api.View {
 		v.Service = s.service()
 	default:
 		v.History, v.Groups = s.meter.history.view(s.now.Sub(s.clock.started), &v.Totals), s.groups(v, own.Moves)
+		v.History.Start = historyStart(s.clock.started, s.now)
+		v.RouteKeys = s.routeKeys()
 		s.addAgents(v)
 	}
 	v.Headline = s.headline(v)

@@ -79,7 +79,7 @@ func TestOverviewListsEveryPart(t *testing.T) {
 		want := []string{
 			"listener notes|refusing clients|:81 → service notes|error 0|notes|{0 0 0}",
 			"listener web|open|:443, TLS|info 0||{200 0.005 7}",
-			"route api|→ p0|example.com/v1/*, by x-token|warn 0|p0|{200 0.005 0}",
+			"route api|→ p0|example.com/v1/*, by x-token; no key|warn 0|p0|{200 0.005 0}",
 			"pool p0|2 of 3 nodes healthy||warn 1|p0|{200 0.005 0}",
 			"service notes|refusing clients|:81|error 1|notes|{0 0 0}",
 			"service p1|1 of 1 node up|wiki.example.com from web1|info 0|p1|{0 0 0}",

@@ -16,6 +16,7 @@ type series struct {
 	title     string
 	values    []float64 // oldest first; negative where nothing was measured
 	step      time.Duration
+	toCome    float64 // the share of the last step that has not passed yet
 	low, high float64
 	number    func(float64) string
 	unit      string
@@ -25,14 +26,14 @@ type series struct {
 
 func (s *state) cameHomeSeries() series {
 	h := s.view.History
-	return series{title: "CAME HOME", values: h.CameHome, step: time.Duration(h.StepSeconds) * time.Second, low: h.CameHomeFloor, high: 1,
+	return series{title: "CAME HOME", values: h.CameHome, step: time.Duration(h.StepSeconds) * time.Second, toCome: s.stepToCome(), low: h.CameHomeFloor, high: 1,
 		number: func(v float64) string { return human.Thousands(int(math.Round(100 * v))) }, unit: " %", pick: math.Min, style: good}
 }
 
 func (s *state) rateSeries() series {
 	h := s.view.History
 	high := math.Ceil(slices.Max(append([]float64{h.RateCeiling, 1}, h.Rate...))) // earlier releases send no ceiling
-	r := series{title: "REQUESTS PER SECOND", values: h.Rate, step: time.Duration(h.StepSeconds) * time.Second, high: high,
+	r := series{title: "REQUESTS PER SECOND", values: h.Rate, step: time.Duration(h.StepSeconds) * time.Second, toCome: s.stepToCome(), high: high,
 		number: func(v float64) string { return human.Thousands(int(v)) }, pick: math.Max, style: accent}
 	if s.view.Groups != nil {
 		r.title = "NEW CONNECTIONS AND REQUESTS PER SECOND"
@@ -40,13 +41,30 @@ func (s *state) rateSeries() series {
 	return r
 }
 
+// stepToCome returns the share of the history's last step that has not passed yet.
+func (s *state) stepToCome() float64 {
+	h := &s.view.History
+	if h.Start.IsZero() || h.StepSeconds <= 0 {
+		return 0
+	}
+	passed := s.view.Time.Sub(h.Start).Seconds() / float64(h.StepSeconds)
+	return min(max(float64(len(h.Rate))-passed, 0), 1)
+}
+
+// steps returns the length of the series in steps.
+func (r series) steps() float64 { return float64(len(r.values)) - r.toCome }
+
 func (r series) scale() line { return dim.of(r.number(r.low) + "–" + r.number(r.high) + r.unit) }
 
 // height returns the height of column i of n on the scale, from 0 to 1, or -1 if it has no value.
 func (r series) height(i, n int) float64 {
-	from := i * len(r.values) / n
+	from := int(float64(i) * r.steps() / float64(n))
+	to := int(float64(i+1) * r.steps() / float64(n))
+	if i == n-1 {
+		to = len(r.values)
+	}
 	shown := -1.0
-	for _, v := range r.values[from:max((i+1)*len(r.values)/n, from+1)] {
+	for _, v := range r.values[from:max(to, from+1)] {
 		if shown < 0 {
 			shown = v
 		} else if v >= 0 {
@@ -67,6 +85,7 @@ func block(share float64) string {
 
 // sparkline draws r in one row, newest at the right.
 func (r series) sparkline(width int) line {
+	r.toCome = 0 // a column is at least one step
 	n := min(len(r.values), width)
 	l := dim.repeat("·", width-n)
 	for i := range n {
@@ -103,5 +122,5 @@ func (r series) chart(width, rows int) []line {
 		lines = append(lines, join(when(y == height-1, top).right(margin), dim.of(" │"), r.style.of(string(row))))
 	}
 	return append(lines, join(bottom.right(margin), dim.of(" └"), dim.repeat("─", columns)),
-		join(gap(margin+2), spread(dim.of(human.Age(time.Duration(len(r.values))*r.step)+" ago"), dim.of("now"), columns)))
+		join(gap(margin+2), spread(dim.of(human.Age(time.Duration(r.steps()*float64(r.step)))+" ago"), dim.of("now"), columns)))
 }

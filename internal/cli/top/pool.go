@@ -17,10 +17,11 @@ const (
 
 func (s *state) poolTotals() []line {
 	origin := when(s.view.Origin != "" && s.isTall(), []line{plain.of(" " + s.view.Origin)})
+	keys := when(s.view.RouteKeys != "" && s.isTall(), []line{dim.of(" " + s.view.RouteKeys)})
 	if s.view.Groups != nil {
-		return append(origin, s.groupTotals()...)
+		return slices.Concat(origin, s.groupTotals(), keys)
 	}
-	return append(origin, s.requestTotals()...)
+	return slices.Concat(origin, s.requestTotals(), keys)
 }
 
 // requestTotals renders the share that came home and the request rate, each with a sparkline.
