@@ -78,6 +78,9 @@ pools:
 		p = logIn(t)
 		p.awaitText("#hero", `\d`) // BenchmarkFirstNumbersOfThePage checks the time
 		p.awaitText("#work", "share of the time")
+		p.awaitText("#origin", "Route web: key query:key")
+		p.awaitText("#rateSpan", `^last \d+\ss,`)
+		p.await(`(({x, width}) => x > 50 && Math.round(x + width) === 100)(document.getElementById("rateLine").lastChild.getBBox())`) // only the newest part of the chart
 		p.awaitText("#unit", "^10 keys; a dot is a key")
 		p.awaitText("#keys", `a\\u202eb`)
 		p.awaitColour("home", true)
