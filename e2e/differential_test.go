@@ -93,7 +93,14 @@ func (s *subject) run(c *differ.Case) (m differ.Transcript, err error) {
 }
 
 func openRoost(t *testing.T, node string) string {
-	return serve(t, "--loops", "1", "--nodes", node, "--health", "none", "--store", "memory").addr
+	// An early response waits for a body that never comes until the body_timeout, so that is short here too.
+	return serveConfig(t, 1, fmt.Sprintf(`
+admin: { listen: ADMIN }
+loops: 1
+store: memory
+listeners: { web: { address: "127.0.0.1:0", limits: { body_timeout: 2s } } }
+pools: { default: { nodes: [ %q ], health: { probe: none } } }
+`, node)).addr
 }
 
 func openHAProxy(t *testing.T, node string) string {

@@ -16,7 +16,7 @@ routes:
   - { match: { path: /old/* }, redirect: /* }
   - { match: { path: /admin/* }, allow: 10.0.0.0/8, key: "cookie:lb", on_missing_key: set_cookie, pool: app }
   - { match: { path: "/api/(v1|v2)/feed", query: { since: false } }, respond: { status: 400, text: since is required } }
-  - { match: { path: /push/* }, rewrite: /*, request_headers: { X-Org: [ "{query:org}", public ] }, pool: rooms }
+  - { match: { path: /push/* }, rewrite: /*, request_headers: { X-Org: [ "{query:org}", public ] }, key: path, pool: rooms }
   - { match: { path: "/room/{room}/*" }, key: { from: "{room}", decode: true, lower: true }, pool: rooms }
   - { key: "cookie:lb", on_missing_key: set_cookie, response_headers: { +Vary: Cookie }, pool: app }
 pools:

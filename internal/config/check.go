@@ -43,6 +43,7 @@ func (d *decoder) config(root *yaml.Node) (*core.Config, Diagnostics) {
 	d.checkPools(f)
 	d.checkPins(f)
 	d.checkSpellings(f)
+	d.checkChangingKeys(f)
 	d.checkRates(f)
 	d.checkSendToAll(f)
 	d.checkOpenAnnounced(f)

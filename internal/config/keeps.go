@@ -186,6 +186,9 @@ func (f *configDraft) omitsKey(r *routeDraft) bool {
 // still drops the path, or it would learn all IDs from the one node that serves the URL that creates them.
 func (d *decoder) resolveOmittedKey(r *routeDraft, p *core.Pool, others []*routeDraft) {
 	keeps := p.Settings.Keeps
+	if keeps == core.KeepsRooms {
+		d.checkOmittedKeyOfRoom(r, others)
+	}
 	if (keeps != core.KeepsSessions && keeps != core.KeepsConversations) || p.Intent.Policy.Owner != core.Shared {
 		return
 	}
@@ -198,7 +201,11 @@ func (d *decoder) resolveOmittedKey(r *routeDraft, p *core.Pool, others []*route
 	switch {
 	case slices.ContainsFunc(others, implies):
 		r.inheritKey(others)
-	case !slices.ContainsFunc(others, hasKey) || d.found.Failed():
+	case d.found.Failed():
+	case keeps == core.KeepsSessions && len(others) == 0:
+		d.warn(r.at, CodeKeeps, `write a key, such as key: "cookie:lb" with on_missing_key: set_cookie, or key: path if that names the session`,
+			"the route has no key and its pool keeps sessions, so each path is a session, and a visitor reaches any node")
+	case !slices.ContainsFunc(others, hasKey):
 	case keeps == core.KeepsSessions:
 		r.inheritKey(others)
 		if r.rt.Keys == nil {
@@ -206,6 +213,15 @@ func (d *decoder) resolveOmittedKey(r *routeDraft, p *core.Pool, others []*route
 		}
 	default:
 		d.warn(r.at, CodeKeeps, advice, "the route has no key and its pool keeps %v, so all requests for one path go to one node", keeps)
+	}
+}
+
+// checkOmittedKeyOfRoom warns if a route's default key cannot name the rooms that the pool's other routes name.
+func (d *decoder) checkOmittedKeyOfRoom(r *routeDraft, others []*routeDraft) {
+	hasOtherKey := func(other *routeDraft) bool { return len(other.rt.Keys) > 0 && !other.rt.Reads(core.FromPath) }
+	if slices.ContainsFunc(others, hasOtherKey) && !d.found.Failed() {
+		d.warn(r.at, CodeKeeps, "write the key of the pool's other routes, key: none or key: path",
+			"the route has no key, so its path chooses the node, and its requests miss the rooms of the pool's other routes")
 	}
 }
 

@@ -160,7 +160,7 @@ func TestRouteWithoutAKeyInAPoolWithWrittenKeeps(t *testing.T) {
 		{`{ key: "header:X-Id" }`, "conversations", "path", 1},
 		{`{ key: none }`, "sessions", "path", 0},
 		{`{ key: "cookie:id" }`, "cache", "path", 0},
-		{`{ key: "cookie:id" }`, "rooms", "path", 0},
+		{`{ key: "cookie:id" }`, "rooms", "path", 1},
 	} {
 		text := fileWith(`{ match: { path: /admin } }, `+c.others, "keeps: "+c.keeps)
 		cfg, diags := parse("roost.yaml", []byte(text), testSystem(t))

@@ -207,6 +207,24 @@ func (r *routeDraft) checkCookie(d *decoder) {
 	}
 }
 
+// checkChangingKeys warns about the header fields that do not stay the same for a client.
+func (d *decoder) checkChangingKeys(f *configDraft) {
+	for _, r := range f.routes {
+		for _, k := range r.rt.Keys {
+			if k.Regexp != nil || len(k.Ops) != 1 || k.Ops[0].From != core.FromField {
+				continue
+			}
+			switch k.Ops[0].Field {
+			case "cookie":
+				d.warn(r.keyValue(), CodeKey, "write cookie:NAME", "the key is all cookies together, so it changes whenever any of them does")
+			case "sec-websocket-key":
+				d.warn(r.keyValue(), CodeKey, "write the part of the request that names the room or the user, such as query:room",
+					"Sec-WebSocket-Key is random, so each connection has another key")
+			}
+		}
+	}
+}
+
 // checkSpellings warns if a name in the path and the same name in the query would give different
 // keys in a pool with an owner. A query is always decoded, but a path only on request.
 func (d *decoder) checkSpellings(f *configDraft) {

@@ -37,9 +37,6 @@ type Status struct {
 	// UnsavedFiles lists the files of the state directory whose last write has failed.
 	UnsavedFiles []UnsavedFile `json:"unsaved_files,omitempty"`
 
-	// AccessLogOff is set if no access log is written. Only the balancer's own process has it.
-	AccessLogOff bool `json:"-"`
-
 	// Problems lists all current problems, worst first. It is empty if there are none, and nil if
 	// the balancer's release does not report them.
 	Problems []Problem `json:"problems"`

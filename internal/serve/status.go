@@ -38,7 +38,6 @@ func (b *Balancer) Status() core.Status {
 	if s.Members.Lags != nil {
 		s.Members.Summary = s.Members.Sentence()
 	}
-	s.AccessLogOff = b.config().Log.Access == "off"
 	s.Store = b.storage.Status()
 	s.Listeners = b.older.AddListeners(b.listenerStatus())
 	b.describeFiles(&s)

@@ -19,6 +19,8 @@ const (
 	keyLostAfter = 30 * time.Second
 	// Fewer than minSplitKeys may be the endpoints of an application without rooms, such as /ws.
 	minSplitKeys = 3
+	// minSingleUses is the number of keys, hardly any of which has come back, from which that is a remark.
+	minSingleUses = 100
 )
 
 // Affinity holds the evidence that a pool's keys do not keep its clients on one node.
@@ -28,6 +30,8 @@ type Affinity struct {
 	SharedName string
 	Addresses  int // of SharedName
 	SplitKeys  int // keys whose long connections were spread, if the pool keeps a cache only by default
+	// NewKeys and KnownKeys count all requests so far, in a pool of sessions or rooms that has just had a new key.
+	NewKeys, KnownKeys float64
 }
 
 func (f *finder) affinity() {
@@ -41,6 +45,11 @@ func (f *finder) affinity() {
 			f.keysNotFound(p.ID, a.Keyless)
 		}
 		f.sharedName(p, &a)
+		if a.NewKeys >= minSingleUses && a.NewKeys > toleratedNewKeys*(a.NewKeys+a.KnownKeys) {
+			text := fmt.Sprintf("In pool %s, keys hardly ever repeat, so nearly every request or connection is placed by itself", p.ID)
+			f.add(api.LevelInfo, "keys_not_repeating", poolSubject(p.ID, ""), text).
+				fix("This is normal after a start, and if each client has one connection. Otherwise look for a token or a time in the key with 'roost top'.")
+		}
 		if a.SplitKeys >= minSplitKeys {
 			text := fmt.Sprintf("In pool %s, connections with the same key went to different nodes under load, because the pool keeps a cache by default", p.ID)
 			f.add(api.LevelInfo, "connections_spread", poolSubject(p.ID, ""), text).
@@ -73,13 +82,22 @@ func (f *finder) keysNotFound(pool core.PoolID, routes []warm.KeylessRoute) {
 			fix("Compare the route's key with what clients send, and try a request with 'roost explain'.")
 		return
 	}
+	if likeness == core.RejectedCookie {
+		f.add(api.LevelInfo, "key_not_found", poolSubject(pool, ""), effect+": browsers reject its cookie").
+			fix("The cookie's domain must include the host that clients use, and same_site: none needs HTTPS. Behind a proxy, set the listener's trusted_proxies.")
+		return
+	}
 	level := api.LevelInfo
 	if isStrong(sample) && worst.FoundAt == 0 {
 		level = api.LevelWarn
 	}
 	sent := keyPart(sample.SentIn, string(sample.Sent[:sample.SentLen]))
+	otherwise := ""
+	if likeness == core.OtherLogin {
+		otherwise = " If Roost should set the cookie, add on_missing_key: set_cookie."
+	}
 	f.add(level, "key_not_found", poolSubject(pool, ""), fmt.Sprintf("%s: they have %q, not %q", effect, sent, keyPart(sample.Wanted.From, sample.Wanted.Name))).
-		fix("If that is the key, write %q in the route.", sent)
+		fix("If that is the key, write %q in the route.%s", sent, otherwise)
 }
 
 // evidenceAgainst returns the strongest likeness of which a route has had enough samples.

@@ -131,7 +131,8 @@ func Catalog() []Description {
 			"A node passes its health checks, but serves its keys worse than the other nodes do. It gets fewer keys until it recovers; sessions and rooms stay.",
 			"Check its program and its machine."},
 		{"requests_failing", "warn; error from 50 %",
-			"Over 1 % of a pool's requests, and at least 3, [failed](guide/operating.md#failed-requests) in the last 10 s.",
+			"Over 1 % of a pool's requests, and at least 3, [failed](guide/operating.md#failed-requests) in the last 10 s. " +
+				"It stays a warning while most clients remain connected and a failed node explains the failures.",
 			"Find the reason in the access log. If a node is named without a key, drain it."},
 		{"source_failing", "warn",
 			"A node source does not respond, or its list cannot be applied. Its last list stays in use.",
@@ -209,6 +210,7 @@ func Catalog() []Description {
 			"Find them in the access log, and try one with `roost explain`."},
 		{"key_not_found", "warn; info if the evidence is weak",
 			"A route's requests have no key, and go to any node. Either at least 5 had a header, cookie or parameter with a similar name, or 20 came from ordinary clients and none ever had the key. " +
+				"It also reports Roost's own cookie, if browsers reject it for its `domain`, or for `same_site: none` without HTTPS. " +
 				"The next request with the key ends it, or 5 min without such requests.",
 			"Correct the route's `key`. The names of cookies and parameters are case-sensitive."},
 		{"node_has_several_addresses", "warn for a pool's only node; otherwise info",
@@ -217,7 +219,7 @@ func Catalog() []Description {
 		{"requests_refused", "warn",
 			"In the last minute, at least 10 requests, and a fifth of the listener's, were refused with an error that has no problem code of its " +
 				"own, such as `body_too_large`.",
-			"Find them in the access log, and look up the error code."},
+			"Find them in the access log, and look up the error code. If the requests are not HTTP, write `protocol: tcp` in the listener."},
 		{"duplicate_id", "warn",
 			"Within the last `remember`, a node responded to a POST with an ID that belongs to another node, as happens if each counts from 1. The ID moves only if it is in a header of a 201.",
 			"Make the IDs random, or give each node its own prefix. If the response only repeats an ID, nothing is lost."},
@@ -255,7 +257,8 @@ func Catalog() []Description {
 			"A source in `gossip.join` has an unusable line, or its bucket is public or holds another key.",
 			"Correct the list or the bucket."},
 		{"keys_not_repeating", "info",
-			"In a pool that keeps a cache, at least 200 requests in the last 10 s, and over 90 % of those with a key, had a new key. Only `roost status` lists this, as a remark.",
+			"In a pool that keeps a cache, at least 200 requests in the last 10 s, and over 90 % of those with a key, had a new key. In one that keeps sessions or rooms, that holds for " +
+				"at least 100 since the start. Only `roost status` lists this, as a remark.",
 			"If it lasts, remove request IDs and the like from the key."},
 		{"connections_spread", "info",
 			"In a pool that keeps a cache only by default, load has sent WebSockets or TCP connections of three keys away from their first homes in the last 10 min.",

@@ -45,9 +45,8 @@ func TestAdviceForRefusals(t *testing.T) {
 		{"body_too_large", false, "Find them in the access log"},
 	} {
 		s := healthy()
-		s.AccessLogOff = c.logOff
 		web := problems.Listener{Requests: 10, Refusals: map[string]uint64{c.code: 10}}
-		got := problems.Find(s, &problems.Traffic{Listeners: map[string]problems.Listener{"web": web}}, testTime())
+		got := problems.Find(s, &problems.Traffic{Listeners: map[string]problems.Listener{"web": web}, AccessLogOff: c.logOff}, testTime())
 		if len(got) != 1 || !strings.HasPrefix(got[0].Fix, c.want) {
 			t.Errorf("problems for %s = %+v, want one with the advice %q", c.code, got, c.want)
 		}

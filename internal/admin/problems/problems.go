@@ -26,6 +26,8 @@ type Traffic struct {
 	Pools     map[core.PoolID]Pool
 	Affinity  map[core.PoolID]Affinity // only pools with some evidence
 	Lookups   []core.SourceStatus      // the look_up services that are failing
+
+	AccessLogOff bool
 }
 
 // Listener holds a listener's counts for the last minute.

@@ -7,7 +7,7 @@ import (
 )
 
 // affinity collects the evidence that keys do not keep their clients on one node. m.mu must be held.
-func (m *Monitor) affinity(s *core.Snapshot, now mono.Time) map[core.PoolID]problems.Affinity {
+func (m *Monitor) affinity(s *core.Snapshot, recent map[core.PoolID]problems.Pool, now mono.Time) map[core.PoolID]problems.Affinity {
 	all := map[core.PoolID]problems.Affinity{}
 	for _, r := range m.opts.Warm.KeylessRoutes(now) {
 		a := all[r.Route.PoolID]
@@ -28,7 +28,12 @@ func (m *Monitor) affinity(s *core.Snapshot, now mono.Time) map[core.PoolID]prob
 		if pool := s.Pool(conf.ID); pool != nil && conf.KeyWritten && len(addresses) > 0 {
 			a.SharedName, a.Addresses = findSharedName(pool, addresses)
 		}
-		if a.SplitKeys > 0 || a.SharedName != "" {
+		if keeps := conf.Settings.Keeps; (keeps == core.KeepsSessions || keeps == core.KeepsRooms) && recent[conf.ID].First > 0 {
+			counts := m.opts.Warm.Counts(conf.ID)
+			a.NewKeys = counts.First
+			a.KnownKeys = counts.Home + counts.Busy + counts.Gone + counts.Moved
+		}
+		if a.SplitKeys > 0 || a.NewKeys > 0 || a.SharedName != "" {
 			all[conf.ID] = a
 		}
 	}

@@ -43,7 +43,8 @@ func (m *Monitor) Describe(s *core.Status) {
 				HeldBack: m.heldBackKey(pool, show, now)}
 		}
 	}
-	t.Affinity = m.affinity(snapshot, mono.Of(now))
+	t.AccessLogOff = m.opts.Config != nil && m.opts.Config().Log.Access == "off"
+	t.Affinity = m.affinity(snapshot, t.Pools, mono.Of(now))
 	unused := &poolMeter{}
 	for i := range s.Pools {
 		pool := &s.Pools[i]

@@ -7,6 +7,8 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/traffic/likeness"
+	"roost/internal/traffic/route"
+	"roost/internal/traffic/sticky"
 )
 
 const (
@@ -17,14 +19,28 @@ const (
 	maxSampledPairs = 64
 )
 
-// sampleKeyless reports some of the requests without a key to Env.Keyless, if they suggest that the route's key is wrong.
-func (x *Exchange) sampleKeyless(now mono.Time) {
+// takesSample reports whether a request without a key is one of the few that go to Env.Keyless.
+func (x *Exchange) takesSample(now mono.Time) bool {
 	next := &x.Pool.Live.NextSampleAt
 	at := next.Load()
-	if now < at || x.Env.Keyless == nil {
+	return now >= at && x.Env.Keyless != nil && next.CompareAndSwap(at, max(at, now.Add(-sampleBurst*sampleEvery)).Add(sampleEvery))
+}
+
+// sampleNewCookie reports some of the requests that get a cookie which browsers reject.
+func (x *Exchange) sampleNewCookie(now mono.Time) {
+	c := &x.Record.Route.Cookie
+	if c.Domain == "" && c.SameSite != core.SameSiteNone {
 		return
 	}
-	if !next.CompareAndSwap(at, max(at, now.Add(-sampleBurst*sampleEvery)).Add(sampleEvery)) {
+	isRejected := sticky.IsRejected(c, route.Hostname(x.Request.Host), x.cameByHTTPS())
+	if isRejected && !x.isFromRobot() && x.takesSample(now) {
+		x.Env.Keyless(core.KeylessSample{Route: x.Record.Route, Likeness: core.RejectedCookie})
+	}
+}
+
+// sampleKeyless reports some of the requests without a key, if they suggest that the route's key is wrong.
+func (x *Exchange) sampleKeyless(now mono.Time) {
+	if !x.takesSample(now) {
 		return
 	}
 	s := core.KeylessSample{Route: x.Record.Route}
@@ -83,11 +99,8 @@ func compareName(s *core.KeylessSample, in core.KeySource, name string) {
 
 // shouldHaveKey reports whether the request is unlike those of health checks, crawlers and anonymous visitors.
 func (x *Exchange) shouldHaveKey() bool {
-	agent := fieldValue(x.head, x.text, "user-agent")
-	for _, word := range [...]string{"bot", "Bot", "spider", "probe", "ealth", "heck", "onitor", "Prometheus", "Blackbox", "GoogleHC"} {
-		if strings.Contains(agent, word) {
-			return false
-		}
+	if x.isFromRobot() {
+		return false
 	}
 	if rt := x.Record.Route; !rt.Reads(core.FromCookie) && !rt.Reads(core.FromQuery) {
 		return true
@@ -95,4 +108,15 @@ func (x *Exchange) shouldHaveKey() bool {
 	// A browser has no cookie or parameter until its user logs in or chooses a room, but then it also does more than read.
 	isRead := x.Request.Method == "GET" || x.Request.Method == "HEAD" || x.Request.Method == "OPTIONS"
 	return !isRead || fieldValue(x.head, x.text, "upgrade") != "" || fieldValue(x.head, x.text, "authorization") != ""
+}
+
+// isFromRobot reports whether the User-Agent names a health check or a crawler.
+func (x *Exchange) isFromRobot() bool {
+	agent := fieldValue(x.head, x.text, "user-agent")
+	for _, word := range [...]string{"bot", "Bot", "spider", "probe", "health", "Health", "check", "Check", "monitor", "Monitor", "Prometheus", "Blackbox", "GoogleHC"} {
+		if strings.Contains(agent, word) {
+			return true
+		}
+	}
+	return false
 }

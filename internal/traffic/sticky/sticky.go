@@ -113,6 +113,18 @@ func IsValue(value string) bool {
 	return value != "" && len(value) <= Len && strings.Trim(value, "0123456789abcdef.") == ""
 }
 
+// IsRejected reports whether a browser refuses to store a cookie from a host (RFC 6265, 5.3), or one that needs HTTPS.
+func IsRejected(c *core.Cookie, host string, https bool) bool {
+	if rest := len(host) - len(c.Domain); c.Domain != "" {
+		isInDomain := rest >= 0 && strings.EqualFold(host[rest:], c.Domain) && (rest == 0 || host[rest-1] == '.')
+		if !isInDomain {
+			return true
+		}
+	}
+	isTrusted := https || strings.HasSuffix(host, "localhost") || strings.HasPrefix(host, "127.")
+	return c.SameSite == core.SameSiteNone && !isTrusted
+}
+
 // InPath reports whether a browser sends a cookie with the attribute Path=scope to path (RFC 6265, 5.1.4). An empty scope is /.
 func InPath(path, scope string) bool {
 	rest, ok := strings.CutPrefix(path, scope)

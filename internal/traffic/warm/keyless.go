@@ -51,7 +51,7 @@ func (t *Tracker) ObserveKeyless(s core.KeylessSample) {
 
 // noteKeyFound clears the evidence against a route's key.
 func (t *Tracker) noteKeyFound(r *core.Route, now mono.Time) {
-	if r.MayLackKey() {
+	if r.WatchesKey() {
 		t.foundAt[watched(r)] = now
 		delete(t.missed, watched(r))
 	}
@@ -85,7 +85,7 @@ func (t *Tracker) forgetRemovedRoutes(s *core.Snapshot) {
 	current := map[watchedRoute]bool{}
 	for i := range s.Listeners {
 		for _, r := range s.Listeners[i].Routes {
-			if r.MayLackKey() {
+			if r.WatchesKey() {
 				current[watched(r)] = true
 			}
 		}
