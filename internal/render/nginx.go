@@ -64,7 +64,8 @@ type nginx struct {
 	segments                 map[int]bool
 	out                      *Output
 	marked                   bool
-	trustListeners           int // listeners with trusted proxies so far; numbers their variables
+	trustListeners           int  // listeners with trusted proxies so far; numbers their variables
+	hasPortVariable          bool // $roost_host_port is defined
 	broken                   RuleErrors
 	allowLists               map[string]string // variables, by the content of their geo block
 

@@ -58,9 +58,12 @@ func (n *nginx) proxySettings(l *core.Listener) string {
 	}
 	set("X-Forwarded-Host", "$http_host", "")
 	for _, field := range forwardingFields() {
-		if field == "Forwarded" { // a proxy that writes X-Forwarded-For passes it on from its clients
+		switch field {
+		case "Forwarded": // a proxy that writes X-Forwarded-For passes it on from its clients
 			send(field, `""`)
-		} else {
+		case "X-Forwarded-Port":
+			set(field, n.portVariable(trusts), "")
+		default:
 			set(field, `""`, "")
 		}
 	}
@@ -81,4 +84,20 @@ func (n *nginx) proxySettings(l *core.Listener) string {
 	n.values = headerWriter{listener: l, broken: &n.broken, part: n.valuePart}
 	n.headers = n.withRules(headers, w, "", nil)
 	return b.String() + n.headers.requestDirectives("\t") + n.headers.responseDirectives("\t")
+}
+
+// portVariable returns a variable for the port in the X-Forwarded-Host that the current listener sends. It is
+// empty if that names no port.
+func (n *nginx) portVariable(trusts bool) string {
+	const definition = `map %s %s { default ""; ~^[^,]*:(?<roost_digits>[0-9]+)[[:space:]]*(,|$) $roost_digits; }`
+	if trusts {
+		variable := fmt.Sprintf("$roost_host_port_%d", n.trustListeners)
+		n.servers.line(definition, fmt.Sprintf("$roost_host_%d", n.trustListeners), variable)
+		return variable
+	}
+	if !n.hasPortVariable {
+		n.hasPortVariable = true
+		n.servers.line(definition, "$http_host", "$roost_host_port")
+	}
+	return "$roost_host_port"
 }

@@ -223,7 +223,45 @@ func (x *Exchange) appendXForwarded(dst []byte) []byte {
 	if host != "" && !copied.Has(h1.XForwardedHost) {
 		dst = h1.AppendField(dst, "X-Forwarded-Host", host)
 	}
+	if copied.Has(h1.XForwardedHost) {
+		host = x.reported(h1.XForwardedHost, "host")
+	}
+	if port := portOfHost(host); port != "" && !x.passesPort() {
+		dst = h1.AppendField(dst, forwardedPort, port)
+	}
 	return dst
+}
+
+const forwardedPort = "X-Forwarded-Port"
+
+// portOfHost returns the port that a Host field names, or "".
+func portOfHost(host string) string {
+	i := len(host)
+	for i > 0 && '0' <= host[i-1] && host[i-1] <= '9' {
+		i--
+	}
+	if i == 0 || host[i-1] != ':' {
+		return ""
+	}
+	return host[i:]
+}
+
+// passesPort reports whether the node gets X-Forwarded-Port from a trusted proxy or from the route's
+// authentication service.
+func (x *Exchange) passesPort() bool {
+	if rt := x.Record.Route; rt != nil && route.Copies(rt.Auth, forwardedPort) {
+		return true
+	}
+	if !x.trustsX() {
+		return false
+	}
+	for i := range x.head.Fields {
+		f := &x.head.Fields[i]
+		if f.ID == h1.Other && strings.EqualFold(f.Name.In(x.text), forwardedPort) && !namedInConnection(x.head, x.text, f) {
+			return true
+		}
+	}
+	return false
 }
 
 func (x *Exchange) appendForwarded(dst []byte) []byte {

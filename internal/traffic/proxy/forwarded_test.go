@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"net/netip"
+	"strings"
 	"testing"
 
 	"roost/internal/core"
@@ -51,4 +52,33 @@ func behindProxy(t *testing.T, trust core.TrustedHeader, style core.Forwarding) 
 	w.set().TrustedHeader = trust
 	w.set().Forwarded = style
 	return w
+}
+
+func TestForwardedPortIsThatOfTheForwardedHost(t *testing.T) {
+	for _, c := range []struct {
+		w                  *world
+		host, fields, want string
+	}{
+		{newWorld(t), "h:8080", "X-Forwarded-Port: 1", "8080"},
+		{newWorld(t), "[::1]:81", "X-Forwarded-Host: forged:1", "81"},
+		{newWorld(t), "h", "X-Forwarded-Port: 1", ""},
+		{newWorld(t), "[::1]", "A: b", ""},
+		{newWorld(t), "192.0.2.1", "A: b", ""},
+		{behindProxy(t, core.TrustX, core.ForwardX), "h:8080", "X-Forwarded-Port: 443", "443"},
+		{behindProxy(t, core.TrustX, core.ForwardX), "h:8080", "X-Forwarded-Host: shop", ""},
+		{behindProxy(t, core.TrustX, core.ForwardX), "h:8080", "X-Forwarded-Host: shop:8443, inner:1", "8443"},
+		{behindProxy(t, core.TrustX, core.ForwardX), "h:8080", "X_Forwarded_Port: 1", "8080"},
+		{behindProxy(t, core.TrustX, core.ForwardOff), "h:8080", "A: b", ""},
+		{behindProxy(t, core.TrustRFC, core.ForwardX), "h:8080", "Forwarded: for=203.0.113.9;host=\"shop:8443\"\r\nX-Forwarded-Port: 1", "8443"},
+	} {
+		var ports []string
+		for line := range strings.SplitSeq(c.w.request(lines("GET / HTTP/1.1", "Host: "+c.host, c.fields)), "\r\n") {
+			if port, ok := strings.CutPrefix(line, "X-Forwarded-Port: "); ok {
+				ports = append(ports, port)
+			}
+		}
+		if got := strings.Join(ports, ","); got != c.want {
+			t.Errorf("Host %s with %q: X-Forwarded-Port = %q, want %q", c.host, c.fields, got, c.want)
+		}
+	}
 }

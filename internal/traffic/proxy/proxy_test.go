@@ -90,7 +90,7 @@ func (w *world) respond(text string) (Action, string) {
 func TestForwardingFieldsByStyleAndTrust(t *testing.T) {
 	inbound := []string{"X-Forwarded-For: 203.0.113.9, 10.1.1.1", "X-Forwarded-For: 10.1.1.2", "X-Forwarded-Proto: https", "X-Real-IP: 203.0.113.9",
 		`Forwarded: for=203.0.113.9;proto=https, for="[2001:db8::9]:80"`}
-	x := "X-Forwarded-For: 192.0.2.7\r\nX-Forwarded-Proto: http\r\nX-Forwarded-Host: h:8080\r\n"
+	x := "X-Forwarded-For: 192.0.2.7\r\nX-Forwarded-Proto: http\r\nX-Forwarded-Host: h:8080\r\nX-Forwarded-Port: 8080\r\n"
 	f := "Forwarded: for=192.0.2.7;host=\"h:8080\";proto=http\r\n"
 	for _, c := range []struct {
 		name    string
@@ -103,7 +103,7 @@ func TestForwardingFieldsByStyleAndTrust(t *testing.T) {
 		{"both, untrusted", core.ForwardBoth, false, x + f},
 		{"off, untrusted", core.ForwardOff, false, ""},
 		{"X, trusted", core.ForwardX, true, "X-Forwarded-Proto: https\r\nX-Real-IP: 203.0.113.9\r\n" +
-			"X-Forwarded-For: 203.0.113.9, 10.1.1.1, 10.1.1.2, 192.0.2.7\r\nX-Forwarded-Host: h:8080\r\n"},
+			"X-Forwarded-For: 203.0.113.9, 10.1.1.1, 10.1.1.2, 192.0.2.7\r\nX-Forwarded-Host: h:8080\r\nX-Forwarded-Port: 8080\r\n"},
 		{"Forwarded, trusted", core.ForwardRFC, true, strings.Join(inbound[:4], "\r\n") + "\r\n" + `Forwarded: for=10.1.1.2;host="h:8080";proto=https, ` + f[len("Forwarded: "):]},
 		{"off, trusted", core.ForwardOff, true, strings.Join(inbound[:4], "\r\n") + "\r\n"},
 	} {
