@@ -92,6 +92,7 @@ routes:
     compress: false # overrides the listener
   - { match: { path: [ /ping, "/(v1|v2)/ping" ] }, respond: { status: 200, text: pong }, rate: [ 12/s, 200/min ] }
   - { match: { path: /.well-known/matrix/server }, respond: { file: matrix.json } }
+  - { match: { path_regex: '\.(bak|sql)$' }, respond: 404 } # in place of path
   - { match: { path: /old/* }, redirect: { to: /new/*, status: 308 } }
   - name: admin
     match: { listener: web, path: /admin/* }

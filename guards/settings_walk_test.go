@@ -18,6 +18,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/traffic/jwt"
+	"roost/internal/traffic/route"
 )
 
 // A configField is a field at any depth of core.Config. Its path has the names of the Go fields, such as "Pools.Health.Rise", and stands
@@ -44,8 +45,9 @@ func ownStruct(typ reflect.Type) (reflect.Type, bool) {
 	for slices.Contains([]reflect.Kind{reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map}, typ.Kind()) {
 		typ = typ.Elem()
 	}
-	live := typ == reflect.TypeFor[core.LocalNode]() // it holds only atomic values
-	return typ, typ.Kind() == reflect.Struct && !live && (typ.PkgPath() == corePath || typ.PkgPath() == "")
+	live := typ == reflect.TypeFor[core.LocalNode]()      // it holds only atomic values
+	compiled := typ == reflect.TypeFor[core.PathRegexp]() // its fields are valid only together
+	return typ, typ.Kind() == reflect.Struct && !live && !compiled && (typ.PkgPath() == corePath || typ.PkgPath() == "")
 }
 
 // configFields lists the fields below typ. A pointer, slice or map of structs is listed too, since its presence is a setting.
@@ -256,6 +258,13 @@ func (m *mutator) mutate(f configField, v reflect.Value, n int) {
 		return
 	case *core.Matcher:
 		*x = regexp.MustCompile("^.{" + digit + "}")
+		return
+	case **core.PathRegexp:
+		var match core.Match
+		if err := route.AddRegexp(&match, "^.{"+digit+"}"); err != nil {
+			m.t.Fatal(err)
+		}
+		*x = match.Paths[0].Regexp
 		return
 	case *core.Verifier:
 		keys, err := jwt.NewKeys([]jwt.VerifyKey{{Material: []byte(strings.Repeat(digit, 32))}})

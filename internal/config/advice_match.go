@@ -35,7 +35,7 @@ func pathAdvice(text string) advice {
 	if strings.ContainsAny(text, `\[($`) {
 		if m := regexpInPath.FindString(text); m != "" {
 			return advice{clip(strings.TrimPrefix(m, "/")) + " is compared literally, because a path pattern is not a regular expression",
-				"write the path itself, {name} for any segment, or (a|b) for one of several"}
+				"write path_regex in place of path, or else {name} for any segment, or (a|b) for one of several"}
 		}
 	}
 	if strings.Contains(text, "/:") {
@@ -73,7 +73,7 @@ func (d *decoder) checkPrefixes(routes []*routeDraft) {
 	for i, r := range routes {
 		guarded := len(r.rt.Allow) > 0 || r.rt.Auth != nil
 		refuses := guarded || (r.rt.Reply != nil && r.rt.Reply.Status >= 400)
-		if r.broken || (!refuses && (r.answer != "" || len(r.rt.Rates) > 0)) {
+		if r.broken || r.rt.Match.HasRegexps() || (!refuses && (r.answer != "" || len(r.rt.Rates) > 0)) {
 			continue
 		}
 		for _, p := range r.rt.Match.Paths {

@@ -49,7 +49,7 @@ func (f *configDraft) checkOtherHosts(d *decoder, order *shadow.Order) {
 // restrictsSomePaths reports whether r is for a part of a site. A restriction of a whole host implies
 // that the nodes distinguish hosts.
 func restrictsSomePaths(r *routeDraft) bool {
-	return len(r.rt.Match.Paths) > 0 && !r.rt.Match.Paths[0].Segments[0].Rest
+	return len(r.rt.Match.Paths) > 0 && route.SelectsSomePaths(r.rt.Match.Paths[0])
 }
 
 // bypasses reports whether open forwards r's paths without a restriction of r's kind.

@@ -26,6 +26,7 @@ func (r *routeDraft) matchSettings(d *decoder) []setting {
 			doc: "The host that the client asks for, without port. With a list, any of them matches. Letter case and a trailing dot are ignored. Write internationalized names in Punycode. With `protocol: tcp` it is the name that a TLS client asks for (SNI). `*.example.com` matches every name below `example.com`, at any depth, but not `example.com` itself."},
 		setting{name: "path", kind: "path pattern, or a list", read: func(v value) { r.pathOK = r.readPaths(d, v) },
 			doc: "A pattern for the path. In `/r/{app}/{fn...}`, `{app}` captures one segment, and `{fn...}` the rest. `/api/*` matches `/api` and everything below it, and the segment `(r0|v3)` either word. With a list, any pattern matches. Letter case and trailing slashes matter. `/:name` and `/<name>` mean `/{name}`. A route may have 256 patterns. See [Paths](guide/routes.md#paths)."},
+		r.matchPathRegexp(d),
 		setting{name: "methods", kind: "methods", read: func(v value) { r.readMethods(d, v) },
 			doc: "The methods that the request may have. `GET` includes `HEAD`."},
 		setting{name: "headers", kind: "values by name", nested: true, ifWritten: true, read: func(v value) {

@@ -54,6 +54,7 @@ type RuleSet uint16
 const (
 	MatchHost RuleSet = 1 << iota
 	MatchPath
+	MatchPathRegexp // in addition to MatchPath
 	MatchMethods
 	MatchFields
 	MatchQuery
@@ -71,7 +72,7 @@ const (
 
 // First returns the name of the first member's setting, or "" if s is empty.
 func (s RuleSet) First() string {
-	return [...]string{"match.host", "match.path", "match.methods", "match.headers", "match.query", "match.json", "match.client",
+	return [...]string{"match.host", "match.path", "match.path_regex", "match.methods", "match.headers", "match.query", "match.json", "match.client",
 		"allow", "auth", "rate", "respond", "rewrite", "compress", "request_headers", "response_headers", 16: ""}[bits.TrailingZeros16(uint16(s))]
 }
 
@@ -84,9 +85,12 @@ func (s RuleSet) when(isSet bool) RuleSet {
 
 // Conditions returns the parts of m that are set.
 func (m *Match) Conditions() RuleSet {
-	return MatchHost.when(len(m.Hosts) > 0) | MatchPath.when(len(m.Paths) > 0) | MatchMethods.when(len(m.Methods) > 0) |
+	return MatchHost.when(len(m.Hosts) > 0) | MatchPath.when(len(m.Paths) > 0) | MatchPathRegexp.when(m.HasRegexps()) | MatchMethods.when(len(m.Methods) > 0) |
 		MatchFields.when(len(m.Fields) > 0) | MatchQuery.when(len(m.Query) > 0) | MatchJSON.when(m.JSON != nil) | MatchClient.when(m.Clients != nil)
 }
+
+// HasRegexps reports whether the paths of m are regular expressions. A route never has both kinds.
+func (m *Match) HasRegexps() bool { return len(m.Paths) > 0 && m.Paths[0].Regexp != nil }
 
 // Rules returns the settings by which r refuses, answers or changes requests, or changes responses.
 func (r *Route) Rules() RuleSet {
@@ -189,7 +193,9 @@ type MemberMatch struct {
 // Pattern is a compiled path pattern.
 type Pattern struct {
 	Segments []Segment `setting:"-"`
-	Text     string    `setting:",custom"` // as written
+	Text     string    `setting:",custom"` // as written; a regular expression follows "~ "
+	// Regexp, if set, must match too. Segments is then a single star.
+	Regexp *PathRegexp `setting:"-"`
 }
 
 // FieldMatch requires a header field in the request.

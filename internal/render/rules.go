@@ -13,6 +13,7 @@ import (
 const (
 	matchJSON   = "match.json"
 	matchClient = "match.client"
+	matchRegexp = "match.path_regex"
 
 	// droppable holds the members with which a route may be left out; mandatoryHeaders has the exceptions.
 	droppable = core.MatchHost | core.MatchPath | core.MatchMethods | core.MatchFields | core.MatchQuery | core.RuleRequestHeaders | core.RuleResponseHeaders
@@ -71,9 +72,11 @@ func (all *RuleErrors) omit(r *core.Route, reason string) {
 
 // refuseRoostOnly records the rules of l that neither program can enforce. Both count rates for each
 // machine, not for the cluster, and treat bursts, IPv6 networks and missing keys differently. nginx
-// cannot match a body, and HAProxy sees only its start and accepts repeated members.
+// cannot match a body, and HAProxy sees only its start and accepts repeated members. Both would apply a
+// regular expression to a raw or a fully decoded path, so another spelling could evade it.
 func (all *RuleErrors) refuseRoostOnly(l *core.Listener) {
-	tasks := map[string]string{"rate": "count requests across a cluster", matchJSON: "choose a route by the body"}
+	tasks := map[string]string{"rate": "count requests across a cluster", matchJSON: "choose a route by the body",
+		matchRegexp: "apply a regular expression to the normalized path and its other spellings"}
 	for _, r := range l.Routes {
 		for _, set := range []core.RuleSet{r.Rules(), r.Match.Conditions()} {
 			if setting := (set &^ renderable).First(); setting != "" && !redirectsAll(l) {

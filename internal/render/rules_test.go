@@ -36,6 +36,9 @@ func TestRulesAreRenderedOrAnError(t *testing.T) {
 	const users = "auth: { users: ../../examples/admins.htpasswd }"
 	for _, c := range []struct{ listener, route, fails, want string }{
 		{"", "match: { path: /admin/* }, " + allow, "template", "route r: allow"},
+		{"", "match: { path_regex: '[.]php$' }, respond: 404", all, "route r: match.path_regex"},
+		{"", "match: { path_regex: '^/a' }, pool: first", all, "route r: match.path_regex"},
+		{"", "match: { path_regex: [ '^/a', b ] }, redirect: /b", all, "route r: match.path_regex"},
 		{"", "match: { path: /admin/* }, respond: 404", "template", "route r: respond"},
 		{"", "match: { methods: PUT }, " + allow, "nginx template", "route r: allow"},
 		{"", "match: { query: { debug: } }, respond: 403", "nginx template", "route r: respond"},

@@ -182,3 +182,22 @@ func TestDrainAndRemovalOfANode(t *testing.T) {
 		}
 	}
 }
+
+func TestChangedPathRegexpIsListedAndChangesTheDigest(t *testing.T) {
+	with := func(match string) *core.Config {
+		return parse(t, "routes: [ { name: a, match: { "+match+" } } ]\npools: { app: { nodes: [ a:1 ] } }")
+	}
+	now := with("path_regex: /a")
+	for match, want := range map[string][]string{
+		"path_regex: /b": {"route a: match.path_regex [/b] → [/a]"},
+		"path: /a":       {"route a: match.path /a → none", "route a: match.path_regex none → [/a]"},
+	} {
+		was := with(match)
+		if got := Between(was, now); !slices.Equal(got, want) {
+			t.Errorf("changes from %s = %q, want %q", match, got, want)
+		}
+		if ClusterDigest(was) == ClusterDigest(now) {
+			t.Errorf("%s has the digest of path_regex: /a", match)
+		}
+	}
+}

@@ -38,7 +38,11 @@ func appendRouteSettings(s []setting, r *core.Route, bodies map[string]string) [
 	if r.Rewrite != nil {
 		rewrite = r.Rewrite.Text
 	}
-	s = append(s, custom("match.host", hosts), custom("match.path", pathsText(m)),
+	paths := pathsText(m)
+	if m.HasRegexps() {
+		paths = pathsText(&core.Match{})
+	}
+	s = append(s, custom("match.host", hosts), custom("match.path", paths), custom("match.path_regex", regexpTexts(m)),
 		custom("match.headers", conditions(m.Fields)), custom("match.query", conditions(m.Query)), custom("match.json", memberConditions(m.JSON)),
 		custom("key", strings.Join(keys, ", ")),
 		local("key.verify", verifiers(r)), // releases leave it out of the digest
@@ -100,6 +104,15 @@ func pathsText(m *core.Match) string {
 		texts = append(texts, p.Text)
 	}
 	return valueText(texts)
+}
+
+func regexpTexts(m *core.Match) (texts []string) {
+	for _, p := range m.Paths {
+		if p.Regexp != nil {
+			texts = append(texts, p.Regexp.Source)
+		}
+	}
+	return texts
 }
 
 func conditions(fields []core.FieldMatch) (texts []string) {

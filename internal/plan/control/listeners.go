@@ -57,7 +57,7 @@ func retiredView(v core.ListenerView, now []core.Listener, refs map[core.PoolID]
 			return v
 		}
 	}
-	const droppable = core.MatchHost | core.MatchPath | core.MatchMethods | core.MatchFields | core.MatchQuery | core.MatchClient |
+	const droppable = core.MatchHost | core.MatchPath | core.MatchPathRegexp | core.MatchMethods | core.MatchFields | core.MatchQuery | core.MatchClient |
 		core.RuleRate | core.RuleRewrite | core.RuleCompress | core.RuleRequestHeaders | core.RuleResponseHeaders
 	routes := make([]*core.Route, 0, len(v.Routes))
 	for _, r := range v.Routes {

@@ -129,7 +129,9 @@ func (s *matcher) checkLaterRoutes(lv *core.ListenerView, rt *core.Route, place 
 		capture := splitter[string]{rest: r.Captures[seg.Capture]}
 		return capture.next() != r.Captures[seg.Capture]
 	}
-	if !dotted && !slices.ContainsFunc(rt.Match.Paths[r.Pattern].Segments, splits) {
+	own := &rt.Match.Paths[r.Pattern]
+	mayLeaveAnywhere := dotted || (own.Regexp != nil && mayLeaveRegexp(own.Regexp, r.Path))
+	if !mayLeaveAnywhere && !slices.ContainsFunc(own.Segments, splits) {
 		return nil
 	}
 	s.noteExemption(rt)
@@ -140,7 +142,7 @@ func (s *matcher) checkLaterRoutes(lv *core.ListenerView, rt *core.Route, place 
 			continue
 		}
 		// If the later route matches the path as it is, rt is a deliberate exception from it.
-		isException := !dotted && (len(m.Paths) == 0 || matchesPaths(m, c, &other))
+		isException := !mayLeaveAnywhere && (len(m.Paths) == 0 || matchesPaths(m, c, &other))
 		if !isException && (len(m.Paths) == 0 || resemblesAny(c.patterns(m), r.Path, s.form)) && s.stopsAtSpelling(lv, later, c, r) {
 			return later
 		}

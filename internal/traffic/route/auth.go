@@ -61,6 +61,12 @@ func onlyResembles(m *core.Match, written string) bool {
 	var captures [core.MaxCaptures]string
 	for i := range m.Paths {
 		p := &m.Paths[i]
+		if re := p.Regexp; re != nil {
+			if acceptsWithSlash(re, statesAfter(re, path)) || MatchesRegexp(re, strings.TrimSuffix(path, "/")) {
+				return false
+			}
+			continue
+		}
 		if matchesPath(p.Segments, path, &captures) || matchesPath(p.Segments, strings.TrimSuffix(path, "/"), &captures) ||
 			path == strings.TrimSuffix(p.Text, "/") {
 			return false

@@ -215,7 +215,7 @@ func matchesPaths(m *core.Match, c candidate, r *core.Request) bool {
 			continue
 		}
 		clear(r.Captures[:]) // a pattern need not set every slot
-		if matchesPath(m.Paths[i].Segments, r.Path, &r.Captures) {
+		if p := &m.Paths[i]; matchesPath(p.Segments, r.Path, &r.Captures) && (p.Regexp == nil || MatchesRegexp(p.Regexp, r.Path)) {
 			r.Pattern = uint16(i)
 			return true
 		}

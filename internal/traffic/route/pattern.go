@@ -78,9 +78,9 @@ func missingSlash(text string) error {
 	case text == "*" || text == "**":
 		return errorAt(0, "a path pattern begins with a slash; write /* for all paths")
 	case strings.HasPrefix(text, "*"):
-		return errorAt(0, "a path pattern begins with a slash, and cannot match suffixes: it compares whole segments")
+		return errorAt(0, "a path pattern begins with a slash, and cannot match suffixes: it compares whole segments; write path_regex in place of path, as in '\\.php$'")
 	case strings.HasPrefix(text, "^") || strings.HasPrefix(text, "~"):
-		return errorAt(0, "a path pattern begins with a slash and is not a regular expression; {name} matches one segment, and /* all paths below")
+		return errorAt(0, "a path pattern begins with a slash and is not a regular expression; write path_regex in place of path")
 	}
 	if text != "" && strings.IndexByte("/.:(", text[len(text)-1]) < 0 && !strings.ContainsAny(text, "`(: ") {
 		return errorAt(0, "a path pattern begins with a slash; write /%s", text)
@@ -100,9 +100,9 @@ func parseSegment(part string, off int, before []core.Segment) (seg core.Segment
 		part = "{" + name + "}"
 	case strings.HasPrefix(part, "{"):
 	case foreignSyntax.MatchString(part):
-		return seg, errorAt(off, "%q is not valid in a path pattern; write {name} for one segment, or {name...} for the rest", part)
+		return seg, errorAt(off, "%q is not valid in a path pattern; write {name} for one segment, or {name...} for the rest; for a regular expression, write path_regex", part)
 	case strings.Contains(part, "*"):
-		return seg, errorAt(off+strings.IndexByte(part, '*'), "* cannot match part of a segment; write it as the last segment, as in /api/* for /api and all paths below, or write {name} for one segment")
+		return seg, errorAt(off+strings.IndexByte(part, '*'), "* cannot match part of a segment; write it as the last segment, as in /api/* for /api and all paths below, or write {name} for one segment; for a regular expression, write path_regex")
 	}
 	if strings.HasPrefix(part, "(") && strings.HasSuffix(part, ")") && strings.Contains(part, "|") {
 		return parseChoice(part[1:len(part)-1], off+1)

@@ -29,7 +29,15 @@ func MarkRewrites(routes []*core.Route) {
 // patterns of a route with a rewrite describe other paths.
 func restrictsNodePaths(rt *core.Route) bool {
 	return Restricts(rt) && rt.Rewrite == nil && (rt.Reply == nil || refusesAll(rt)) &&
-		slices.ContainsFunc(rt.Match.Paths, func(p core.Pattern) bool { return len(p.Segments) > 0 && !p.Segments[0].Rest })
+		slices.ContainsFunc(rt.Match.Paths, SelectsSomePaths)
+}
+
+// SelectsSomePaths reports whether p is for a part of a site, unlike /*.
+func SelectsSomePaths(p core.Pattern) bool {
+	if p.Regexp != nil {
+		return !p.Regexp.MatchesAll
+	}
+	return len(p.Segments) > 0 && !p.Segments[0].Rest
 }
 
 // checkRewrite searches the routes of rt's pool for the rewritten request, and applies their
@@ -107,6 +115,12 @@ func alwaysLeadsTo(t *core.Template, patterns []core.Pattern) bool {
 	path, isWhole := fixedPath(t)
 	var captures [core.MaxCaptures]string
 	for i := range patterns {
+		if re := patterns[i].Regexp; re != nil {
+			if MatchesAllAfter(re, path) || (isWhole && resemblesRegexp(re, path, false)) {
+				return true
+			}
+			continue
+		}
 		pattern := patterns[i].Segments
 		if (isWhole && resembles(pattern, path, false)) || (pattern[len(pattern)-1].Rest && matchesPath(pattern, path, &captures)) {
 			return true

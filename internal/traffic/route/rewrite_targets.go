@@ -86,6 +86,9 @@ func cutPatterns(patterns []core.Pattern, depth int) []core.Pattern {
 	}
 	patterns = slices.Clone(patterns)
 	for i := range patterns {
+		if re := patterns[i].Regexp; re != nil {
+			patterns[i] = core.Pattern{Segments: re.Prefix}
+		}
 		n := min(depth, len(patterns[i].Segments))
 		patterns[i].Segments = append(patterns[i].Segments[:n:n], core.Segment{Rest: true, Capture: -1})
 	}

@@ -48,7 +48,8 @@ func resemblesAny(patterns []core.Pattern, path string, form pathForm) bool {
 		if form != dottedPath && startsDifferently(pattern, path) {
 			continue
 		}
-		if resembles(pattern, path, form == dottedPath) {
+		re := patterns[i].Regexp
+		if resembles(pattern, path, form == dottedPath) && (re == nil || resemblesRegexp(re, path, form == dottedPath)) {
 			return true
 		}
 	}

@@ -25,7 +25,7 @@ func coversPaths(a, b *core.Match) bool {
 next:
 	for j := range b.Paths {
 		for i := range a.Paths {
-			if coversPath(a.Paths[i].Segments, b.Paths[j].Segments) {
+			if coversPattern(&a.Paths[i], &b.Paths[j]) {
 				continue next
 			}
 		}

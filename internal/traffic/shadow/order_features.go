@@ -128,7 +128,7 @@ func conditionFeatures(m *core.Match) (lists [][]feature) {
 func (o *Order) countFeatures(m *core.Match) {
 	lists := append(conditionFeatures(m), hostFeatures(m.Hosts))
 	for i := range m.Paths {
-		lists = append(lists, patternFeatures(m.Paths[i].Segments)...)
+		lists = append(lists, patternFeatures(enclosing(&m.Paths[i]))...)
 	}
 	for _, p := range m.Clients {
 		o.networkLengths[p.Bits()] = true
@@ -216,7 +216,7 @@ func (o *Order) offeredByPaths(m *core.Match) (features []featureID) {
 	fewest := math.MaxInt
 	for i := range m.Paths {
 		var ids []featureID
-		for _, list := range patternFeatures(m.Paths[i].Segments) {
+		for _, list := range patternFeatures(enclosing(&m.Paths[i])) {
 			ids = append(ids, o.rarest(list))
 		}
 		for _, id := range ids {

@@ -1,0 +1,81 @@
+package route
+
+// This file applies the spellings of spelling.go to regular expressions. The automaton follows all readings
+// of a path at once, so the work stays linear in its length.
+
+import "roost/internal/core"
+
+// resemblesRegexp reports whether some node could take a normalized path for one that re matches. dotted is
+// as for resembles.
+func resemblesRegexp(re *core.PathRegexp, path string, dotted bool) bool {
+	states := re.Start
+	trimmed := states         // also of the readings that drop the latest slashes and padding
+	var skipped core.StateSet // of the readings that drop a parameter, or segments before a ".."
+	for path != "" {
+		c, n := decodeFully(path)
+		written := path[:n]
+		path = path[n:]
+		next := advanceSpellings(re, states, c, written)
+		switch {
+		case c == '/' || c == '\\':
+			trimmed = union(trimmed, skipped)
+			if dotted {
+				skipped = trimmed
+			} else if written == "/" {
+				skipped = core.StateSet{}
+			}
+			next = union(next, advanceFolded(re, trimmed, '/'))
+		case beginsSuffix(c):
+			if acceptsWithSlash(re, trimmed) {
+				return true
+			}
+			skipped = union(skipped, trimmed)
+			trimmed = core.StateSet{}
+		case !isPaddingByte(c):
+			trimmed = core.StateSet{}
+		}
+		states = next
+		trimmed = union(trimmed, states)
+		if union(trimmed, skipped) == (core.StateSet{}) {
+			return false
+		}
+	}
+	return acceptsWithSlash(re, union(trimmed, skipped))
+}
+
+// advanceSpellings returns the states after c, which is read decoded, as written, and encoded once.
+func advanceSpellings(re *core.PathRegexp, from core.StateSet, c byte, written string) core.StateSet {
+	next := advanceFolded(re, from, c)
+	if len(written) > 1 {
+		s := from
+		for i := range len(written) {
+			s = advanceFolded(re, s, written[i])
+		}
+		next = union(next, s)
+	}
+	if re.HasEscapes && written != "/" && !unreserved(c) {
+		s := advanceFolded(re, from, '%')
+		s = advanceFolded(re, s, upperHex[c>>4])
+		next = union(next, advanceFolded(re, s, upperHex[c&15]))
+	}
+	return next
+}
+
+func advanceFolded(re *core.PathRegexp, from core.StateSet, c byte) core.StateSet {
+	return advance(re, from, &re.Folded[re.Classes[c]])
+}
+
+// mayLeaveRegexp reports whether a path that re matches could have another meaning on a node. For example,
+// \.css$ matches /admin;.css, which some nodes read as /admin. Dot segments are not considered.
+func mayLeaveRegexp(re *core.PathRegexp, path string) bool {
+	for i := 0; i < len(path); {
+		c, n := decodeFully(path[i:])
+		isEncodedSlash := c == '/' && n > 1
+		isEncodedTwice := n > len("%25")
+		if isEncodedSlash || isEncodedTwice || c == '\\' || beginsSuffix(c) {
+			return !MatchesAllAfter(re, path[:i])
+		}
+		i += n
+	}
+	return false
+}
