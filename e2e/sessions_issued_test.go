@@ -284,3 +284,27 @@ func TestIssuedIDsThatClientsEscapeNeedDecode(t *testing.T) {
 		}
 	}
 }
+
+func TestStoredResponsesRecipeKeepsConversations(t *testing.T) {
+	t.Parallel()
+	b := balancerFromRecipe(t, recipeUnder(t, "language-models.md", "Stored responses"), func(name string) http.HandlerFunc {
+		return func(w http.ResponseWriter, r *http.Request) {
+			w.Header().Set("Content-Type", "application/json")
+			fmt.Fprintf(w, `{"id": %q, "node": %q}`, rand.Text(), name)
+		}
+	})
+	for range 20 {
+		var created struct{ ID, Node string }
+		callJSON(t, "POST", "http://"+b.addr+"/v1/conversations", map[string]any{}, &created)
+		expect := func(method, path string, request map[string]any) {
+			var got struct{ Node string }
+			callJSON(t, method, "http://"+b.addr+path, request, &got)
+			if got.Node != created.Node {
+				t.Errorf("%s %s with %v reached %s, want %s", method, path, request, got.Node, created.Node)
+			}
+		}
+		expect("POST", "/v1/responses", map[string]any{"conversation": created.ID, "input": rand.Text()})
+		expect("POST", "/v1/responses", map[string]any{"conversation": map[string]string{"id": created.ID}, "input": rand.Text()})
+		expect("GET", "/v1/conversations/"+created.ID+"/items", nil)
+	}
+}
