@@ -15,7 +15,7 @@ func TestDiagnosticsForPathRegexps(t *testing.T) {
 		"{ match: { path_regex: '%2e' } }":                                              CodePattern,
 		"{ match: { path_regex: '(' } }":                                                CodePattern,
 		"{ match: { path_regex: [] } }":                                                 CodeMissing,
-		"{ match: { path_regex: } }":                                                    CodeMissing,
+		"{ match: { path_regex: } }":                                                    CodeKind,
 		"{ match: { path: /a, path_regex: b } }":                                        CodeConflict,
 		"{ match: { host: a.test, path_regex: '^/a' }, respond: 403 }, { pool: app }":   CodeBypass,
 		two("path_regex: '[.]php$'", "path_regex: '[.]php$'"):                           CodeUnreachable,
