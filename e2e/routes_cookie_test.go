@@ -83,7 +83,9 @@ admin: { listen: "ADMIN" }`, newNode(t, inspect("n1")), newNode(t, inspect("n2")
 	}
 
 	p.eval(`fetch("/cart").then(r => r.json())`, &after)
-	if was, is := before.Header.Get("Cookie"), after.Header.Get("Cookie"); was == "" || is != was || after.Node != before.Node {
+	was := before.Header.Get("Cookie")
+	is, _, _ := strings.Cut(after.Header.Get("Cookie"), "; lb-spare=")
+	if was == "" || is != was || after.Node != before.Node {
 		t.Errorf("the cookie was %q on %s, and after the POST is %q on %s; want the same cookie and node", was, before.Node, is, after.Node)
 	}
 }

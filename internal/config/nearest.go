@@ -67,6 +67,8 @@ func foreignHint(name string) string {
 		return "write auth: { users: FILE } in the route"
 	case is("forward_auth", "auth_request"):
 		return "write auth: { pool: POOL, path: /PATH } in the route"
+	case is("path_reg", "path_regexp", "safe_regex"):
+		return "write match: { path_regex: EXPRESSION } in the route"
 	case is("strip_prefix"):
 		return "write match: { path: /prefix/* } and rewrite: /* in the route; a GET of /prefix is then redirected to /prefix/"
 	case is("path_prefix", "path_beg", "prefix", "location"):
