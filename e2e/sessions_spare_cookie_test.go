@@ -6,8 +6,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"roost/e2e/releasetest"
 )
 
 // portalLogin redirects a POST to a page that shows the node of the POST, and then its own.
@@ -40,12 +38,16 @@ func (p *tab) enter(url string, byPost bool) (login, page string) {
 
 func TestVisitorsFromAnotherSiteKeepTheirNodeInChromium(t *testing.T) {
 	t.Parallel()
+	forReleases(t, []string{"0.9.0"}, testVisitorsFromAnotherSite) // the last release without a spare cookie
+}
+
+func testVisitorsFromAnotherSite(t *testing.T, old string) {
 	browser := startChromium(t)
 	m := newMembers(t, "sqlite", nodeList(newNode(t, portalLogin("n1")), newNode(t, portalLogin("n2")), newNode(t, portalLogin("n3"))))[0]
 	m.gossip = ""
 	m.more = `routes: [ { key: "cookie:lb", on_missing_key: set_cookie } ]`
 	m.bin = filepath.Join(shortDir(t), "roost")
-	install(t, releasedBinary(t, releasetest.Latest()), m.bin)
+	install(t, old, m.bin)
 	boot(t, m)
 	url := m.url("/home")
 
