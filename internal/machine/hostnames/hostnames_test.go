@@ -62,6 +62,12 @@ func failsInSearchDomain(_ context.Context, _ string, strict bool) ([]netip.Addr
 	return nil, &net.DNSError{IsNotFound: !strict, IsTemporary: strict}
 }
 
+func lastQueryFailed(r *Resolver, host string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.names[host].err != nil
+}
+
 func TestNameKeepsItsAddressesUntilTheResolverAnswers(t *testing.T) {
 	const brief = time.Second / waitDivisor
 	type step struct {
@@ -109,7 +115,7 @@ func TestNameKeepsItsAddressesUntilTheResolverAnswers(t *testing.T) {
 				began := time.Now()
 				addrs, err := r.Lookup(t.Context(), "a.test", time.Second)
 				got := fmt.Sprint(addrs)
-				if err == nil && r.names["a.test"].err != nil {
+				if err == nil && lastQueryFailed(r, "a.test") {
 					got += " stale"
 				}
 				if err != nil {
