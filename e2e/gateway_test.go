@@ -14,7 +14,7 @@ func TestAnnotationTableGivesTheIntendedKeys(t *testing.T) {
 	type result struct{ Key, Keeps string }
 	// By the first annotation of each row that has settings.
 	rows := map[string]result{
-		"upstream-hash-by: $request_uri":  {"/page?id=7&room=lobby", "cache"},
+		"upstream-hash-by: $request_uri":  {"/page?id=7&room=lobby", "rooms"},
 		"upstream-hash-by: $arg_room":     {"lobby", "rooms"},
 		"upstream-hash-by: $remote_addr":  {"203.0.113.9", "cache"},
 		`upstream-hash-by-subset: "true"`: {"/page", "cache"},
