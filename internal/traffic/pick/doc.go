@@ -3,7 +3,8 @@
 // Every successful call to [Begin] must be matched by exactly one call to [Finish] or [Release]. The package does
 // not lock or block, and allocates only the few times that a pool's memory grows.
 //
-// Start with choose.go, which leads to one file for each kind of pool: cache.go, session.go, conversation.go and
-// room.go, or max_nodes.go for a cache that limits its keys. Each begins with its rule. [core.NodeUses] states what a node may be used for, limit.go has the two limits
-// on its load, and package retry decides whether there is another attempt.
+// Start with choose.go, which leads to one file for each kind of pool: cache.go, session.go, conversation.go, room.go
+// and data.go, or max_nodes.go for a cache that limits its keys. Each begins with its rule. [core.NodeUses] states what
+// a node may be used for, limit.go has the two limits on its load, and package retry decides whether there is another
+// attempt.
 package pick
