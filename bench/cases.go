@@ -49,6 +49,11 @@ type Case struct {
 	Auth bool `json:"auth,omitempty"`
 	// Gzip makes the proxy compress the responses below jsonPrefix.
 	Gzip bool `json:"gzip,omitempty"`
+	// Zstd makes the clients accept zstd as well, as browsers do. The peers have only gzip, and use its fastest level. It
+	// requires Gzip.
+	Zstd bool `json:"zstd,omitempty"`
+	// JWT is the algorithm of the tokens whose verified subject is the key. If it is set, the requests go to pathToken.
+	JWT string `json:"jwt,omitempty"`
 	// Downloads is the number of additional clients that request pathJSON1M at full speed. It requires Gzip.
 	Downloads int `json:"downloads,omitempty"`
 	// PerRequest opens a new connection for each request.
@@ -79,6 +84,12 @@ type Case struct {
 	// Pools is the number of pools of two nodes, each with its host. A Resting case with Pools also
 	// measures the start and a reload.
 	Pools int `json:"pools,omitempty"`
+	// Nodes is the number of nodes in the one pool of a Checking case without Pools.
+	Nodes int `json:"nodes,omitempty"`
+	// HTTPChecks makes the checks of a Checking case HTTP requests instead of TCP connections.
+	HTTPChecks bool `json:"http_checks,omitempty"`
+	// EarlySeconds is the time from the start for which a Checking case measures EarlyCPU.
+	EarlySeconds float64 `json:"early_seconds,omitempty"`
 	// Keeps is the setting of that name for those pools, if it is not the default.
 	Keeps string `json:"keeps,omitempty"`
 	// Smaller names the same case at a smaller size. Roost's figures may be at most maxGrowth times
@@ -102,6 +113,7 @@ const (
 	Storm    Kind = "storm"    // Conns clients connect at once
 	Transfer Kind = "transfer" // memory use of Conns slow transfers, including the kernel's
 	Resting  Kind = "rest"     // CPU, wake-ups and memory of a proxy without clients
+	Checking Kind = "checks"   // like Resting, while the proxy checks its nodes
 )
 
 // Front is the protocol between the clients and the proxy.
@@ -128,9 +140,12 @@ const (
 	pathAuth    = "/auth"    // the authentication service
 	pathPrivate = "/private" // like pathSmall, but each request needs an approval from pathAuth
 
-	jsonPrefix  = "/json/"
-	pathJSON60K = jsonPrefix + "60k" // 60 KiB of JSON
-	pathJSON1M  = jsonPrefix + "1m"  // 1 MiB of JSON
+	pathToken = "/token" // like pathSmall, but the proxy takes the key from a token
+
+	jsonPrefix  = "/json/" // followed by the size of a JSON body; see jsonSize
+	pathJSON3K  = jsonPrefix + "3k"
+	pathJSON60K = jsonPrefix + "60k"
+	pathJSON1M  = jsonPrefix + "1m"
 
 	pathHealth = "/health/" // followed by a proxy's port; counts a health check of that proxy
 	pathChecks = "/checks/" // followed by a proxy's port; returns the number of its health checks
@@ -144,7 +159,7 @@ const (
 	hsts      = "max-age=31536000"
 )
 
-var bodyPaths = []string{pathSmall, path4K, path32K, path64K, path1M}
+var bodyPaths = []string{pathSmall, pathToken, path4K, path32K, path64K, path1M}
 
 var jsonPaths = []string{pathJSON60K, pathJSON1M}
 
@@ -311,7 +326,7 @@ var cases = slices.Concat(ordinaryRates(), []Case{
 		Program: Node, Instances: 3, Threads: 2, Conns: 32, Path: pathSmall, Goal: Goal{CPU, 1.05, 1}},
 	{Name: "service-node-new-3", About: "a connection per 100 B GET of three instances of a node.js server, 32 at once, two cores shared by all",
 		Program: Node, Instances: 3, Threads: 2, Conns: 32, Path: pathSmall, PerRequest: true, Goal: Goal{CPU, 1.05, 1}},
-}, transferCases(), growthCases())
+}, settingsCases(), transferCases(), growthCases())
 
 // body returns the first n bytes of the pattern used for all bodies. The pattern is printable and
 // has a prime period, so that lost, duplicated or swapped chunks are detected.

@@ -140,7 +140,7 @@ func check(ctx context.Context, t target, front Front) error {
 	switch {
 	case t.auth:
 		return checkAuth(one)
-	case t.gzip:
+	case t.gzip && !t.http2: // with HTTP/2, the load generator decompresses the responses
 		return checkGzip(one)
 	}
 	return nil

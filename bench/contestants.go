@@ -41,7 +41,8 @@ type setup struct {
 	versionOutput string
 	path          string // of the contestant
 	tls           certificate
-	self          string // path of the bench binary
+	issuer        *issuer // nil unless the case has JWT
+	self          string  // path of the bench binary
 
 	member int    // index of this balancer in gossip
 	gossip []int  // gossip ports of all balancers, in a case with Members
@@ -80,6 +81,10 @@ func (c contestant) takesPart(cs Case) bool {
 		return false
 	case cs.Kind == Transfer:
 		return c.name != blindRelay && c.name != "nginx-tuned" // nginx has no limit for unsent bytes on Linux
+	case cs.Kind == Checking, cs.JWT != "":
+		return c.bin == "haproxy" || c.bin == "roost" // nginx has these only in its commercial version
+	case cs.Zstd:
+		return c.name != blindRelay
 	case cs.Auth || cs.Gzip:
 		return c.bin == "nginx" || c.bin == "roost"
 	case c.name == blindRelay:

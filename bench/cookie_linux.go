@@ -75,7 +75,11 @@ func (l *Load) sessionRequests() (requests [][]byte, err error) {
 		return nil, fmt.Errorf("read the sessions: %w", err)
 	}
 	for key := range strings.FieldsSeq(string(keys)) {
-		requests = append(requests, sessionRequest(l.Case, key))
+		if l.Case.JWT != "" {
+			requests = append(requests, tokenRequest(key))
+		} else {
+			requests = append(requests, sessionRequest(l.Case, key))
+		}
 	}
 	return requests, nil
 }

@@ -33,6 +33,11 @@ const (
 	Start     Figure = "start"      // time until the first response
 	Reload    Figure = "reload"     // CPU time of a reload that changes one pool
 	AllServed Figure = "all served" // duration of a storm
+
+	CheckCPU       Figure = "check"        // CPU time per health check
+	CheckingCPU    Figure = "checking CPU" // CPU time per second with health checks
+	CheckingMemory Figure = "peak private" // highest anonymous memory with health checks
+	EarlyCPU       Figure = "early CPU"    // CPU time of the first Case.EarlySeconds
 )
 
 // figures gives the unit of each Figure, and its value in that unit.
@@ -53,11 +58,16 @@ var figures = map[Figure]struct {
 	Start:     {"s", 2, func(s Sample) float64 { return s.Start }},
 	Reload:    {"s", 2, func(s Sample) float64 { return s.Reload }},
 	AllServed: {"s", 2, func(s Sample) float64 { return s.Seconds }},
+
+	CheckCPU:       {"us", 1, func(s Sample) float64 { return s.CPU }},
+	CheckingCPU:    {"ms/s", 1, func(s Sample) float64 { return s.IdleCPU }},
+	CheckingMemory: {"MB", 1, func(s Sample) float64 { return float64(s.Private) / 1e6 }},
+	EarlyCPU:       {"s", 2, func(s Sample) float64 { return s.Early }},
 }
 
 // relative reports whether goals for f are ratios to the better peer. Other goals are in f's unit.
 func (f Figure) relative() bool {
-	return slices.Contains([]Figure{CPU, P50, P99, Size, AllServed, AllMemory}, f)
+	return slices.Contains([]Figure{CPU, P50, P99, Size, AllServed, AllMemory, CheckCPU, CheckingCPU, CheckingMemory, EarlyCPU}, f)
 }
 
 // of returns the figure of a sample, in its unit.

@@ -8,10 +8,18 @@ import (
 	"time"
 )
 
-// nginxGzip is the location that compresses.
-const nginxGzip = `    location ` + jsonPrefix + ` {
+// nginxGzip returns the location that compresses. Beside Roost's gzip, it has the level that gives the same sizes.
+func nginxGzip(c Case) string {
+	level := 5
+	if c.Zstd {
+		level = 1
+	}
+	return fmt.Sprintf(nginxGzipLocation, level)
+}
+
+const nginxGzipLocation = `    location ` + jsonPrefix + ` {
       gzip on;
-      gzip_comp_level 5;
+      gzip_comp_level %d;
       gzip_types application/json;
       gzip_proxied any;
       gzip_vary on;
@@ -37,10 +45,7 @@ workaround thanks please urgent confirmed investigating resolved regression webh
 // API would send it. It has repeated names, random IDs, times, numbers and free text, so that it
 // compresses about as well as real data. The result is the same in every call.
 func jsonBody(path string) []byte {
-	size := 60 << 10
-	if path == pathJSON1M {
-		size = maxBody
-	}
+	size := jsonSize(path)
 	rng := rand.New(rand.NewPCG(1, 2))
 	vocabulary := strings.Fields(ticketWords)
 	zipf := rand.NewZipf(rng, 1.1, 8, uint64(len(vocabulary)-1))
@@ -73,6 +78,25 @@ func jsonBody(path string) []byte {
 		}
 		b = append(b, ticket...)
 	}
+}
+
+// jsonSize returns the size of the body for a path below jsonPrefix, which may end in any of bodyPaths.
+func jsonSize(path string) int {
+	switch path {
+	case pathJSON3K:
+		return 3 << 10
+	case pathJSON60K:
+		return 60 << 10
+	}
+	return bodySize("/" + strings.TrimPrefix(path, jsonPrefix))
+}
+
+// acceptEncoding returns the clients' Accept-Encoding.
+func (c Case) acceptEncoding() string {
+	if c.Zstd {
+		return "gzip, deflate, br, zstd"
+	}
+	return "gzip"
 }
 
 // jsonResponse is like response, with a type that proxies compress.

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"compress/gzip"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -26,10 +25,7 @@ func checkGzip(c *client) error {
 		if coding, vary := header.Get("Content-Encoding"), header.Get("Vary"); coding != "gzip" || vary != "Accept-Encoding" {
 			return fmt.Errorf("%s has Content-Encoding %q and Vary %q", path, coding, vary)
 		}
-		r, err := gzip.NewReader(bytes.NewReader(content))
-		if err == nil {
-			content, err = io.ReadAll(r)
-		}
+		content, err = decompress("gzip", content)
 		if err != nil {
 			return fmt.Errorf("decompress %s: %w", path, err)
 		}
@@ -48,10 +44,20 @@ type gzipLoader struct {
 	trailer    []byte
 	compressed atomic.Int64 // number of compressed responses
 	bytes      atomic.Int64 // total size of their bodies
+	original   atomic.Int64 // their total size before compression
 	plain      atomic.Int64 // number of uncompressed responses
+	start      time.Time
+
+	// These fields are for cases with Zstd.
+	mix      *mix         // nil unless the case is Realistic
+	small    atomic.Int64 // number of responses that are not worth compressing
+	verified sync.Map     // the last good body, by the size of its content
 }
 
 func newGzipLoader(load Load) *gzipLoader {
+	if load.Case.Realistic {
+		return &gzipLoader{load: load, mix: newMix(load.Case)}
+	}
 	l := &gzipLoader{load: load, body: jsonBody(load.Case.Path)}
 	l.trailer = binary.LittleEndian.AppendUint32(nil, crc32.ChecksumIEEE(l.body))
 	l.trailer = binary.LittleEndian.AppendUint32(l.trailer, uint32(len(l.body)))
@@ -85,21 +91,27 @@ func (l *gzipLoader) runBeside(ctx context.Context, in io.Reader, out io.Writer)
 // request is an error.
 func (l *gzipLoader) during(ctx context.Context, window func() error) (s Sample, err error) {
 	ctx, stop := context.WithCancel(ctx)
-	start := time.Now()
+	l.start = time.Now()
+	client := l.client
+	if l.load.Case.Zstd {
+		client = l.browse
+	}
 	errs := make([]error, l.load.Case.Conns)
 	hists := make([]Hist, l.load.Case.Conns)
 	var wg sync.WaitGroup
 	for i := range errs {
-		wg.Go(func() { errs[i] = l.client(ctx, i, start.Add(seconds(l.load.Warm)), &hists[i]) })
+		wg.Go(func() { errs[i] = client(ctx, i, l.start.Add(seconds(l.load.Warm)), &hists[i]) })
 	}
 	time.Sleep(seconds(l.load.Warm))
-	n0 := l.compressed.Load()
+	n0 := l.compressed.Load() + l.small.Load()
+	original0 := l.original.Load()
 	plain0 := l.plain.Load()
-	before, errBefore := l.load.look(start)
+	before, errBefore := l.load.look(l.start)
 	errWindow := window()
-	n := l.compressed.Load() - n0
+	n := l.compressed.Load() + l.small.Load() - n0
+	original := l.original.Load() - original0
 	plain := l.plain.Load() - plain0
-	after, errAfter := l.load.look(start)
+	after, errAfter := l.load.look(l.start)
 	stop()
 	wg.Wait()
 	if err := errors.Join(append(errs, errBefore, errWindow, errAfter)...); err != nil {
@@ -112,7 +124,7 @@ func (l *gzipLoader) during(ctx context.Context, window func() error) (s Sample,
 	s = between(before, after, n, 0, 0, &hist)
 	s.Plain = plain
 	s.Size = float64(l.bytes.Load()) / float64(max(l.compressed.Load(), 1))
-	s.Compressed = s.RPS * float64(len(l.body))
+	s.Compressed = float64(original) / s.Seconds
 	return s, nil
 }
 
@@ -156,12 +168,17 @@ func (l *gzipLoader) once(c *client, req []byte, content *bytes.Buffer) error {
 	case resp.StatusCode != http.StatusOK:
 		return fmt.Errorf("status %s", resp.Status)
 	case coding == "gzip" && bytes.HasSuffix(content.Bytes(), l.trailer):
-		l.bytes.Add(int64(content.Len()))
-		l.compressed.Add(1)
+		l.addCompressed(content.Len(), len(l.body))
 	case coding == "" && bytes.Equal(content.Bytes(), l.body):
 		l.plain.Add(1)
 	default:
 		return errWrong
 	}
 	return nil
+}
+
+func (l *gzipLoader) addCompressed(size, original int) {
+	l.compressed.Add(1)
+	l.bytes.Add(int64(size))
+	l.original.Add(int64(original))
 }

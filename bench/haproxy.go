@@ -67,8 +67,15 @@ backend nodes
   http-request set-header X-Request-ID %%[uuid]
   http-response set-header Strict-Transport-Security %[3]s
 `, appPrefix, len(appPrefix), hsts)
+	} else if s.c.JWT != "" {
+		fmt.Fprintf(&b, "  use_backend tokens if { path %s }\n  default_backend nodes\n", pathToken)
+		haproxyJWT(&b, s)
+		b.WriteString("backend nodes\n")
 	} else {
 		b.WriteString("  default_backend nodes\nbackend nodes\n")
+	}
+	if s.c.Gzip {
+		b.WriteString("  compression algo gzip\n  compression type application/json\n")
 	}
 	b.WriteString("  hash-type consistent\n")
 	if s.c.Front == Relay {
@@ -77,16 +84,18 @@ backend nodes
 		b.WriteString("  balance hdr(X-Key)\n")
 	}
 	options := ""
-	if s.c.Realistic {
+	if s.c.hasHTTPChecks() {
 		fmt.Fprintf(&b, "  option httpchk GET %s\n", s.healthPath())
-		options = " check inter 2s"
+		options = " check"
+	} else if s.c.Kind == Checking {
+		options = " check"
 	} else if s.c.GRPC {
 		options = " proto h2"
 	} else if s.c.NodeTLS {
 		options = fmt.Sprintf(" ssl verify required ca-file %s verifyhost %s ciphersuites %s", s.tls.cert, host, suite)
 	}
-	for i, port := range s.nodes {
-		fmt.Fprintf(&b, "  server n%d 127.0.0.1:%d%s\n", i, port, options)
+	for i, address := range s.nodeAddresses() {
+		fmt.Fprintf(&b, "  server n%d %s%s\n", i, address, options)
 	}
 	if s.c.NodeTLS {
 		// HAProxy 2.6 has no option for a server's curves, and would follow the system's preferences.
@@ -114,8 +123,15 @@ const haproxyLog = `{"ts":"%tr","listener":"%f","pool":"%b","key":"%[capture.req
 // haproxyPools names each backend after its host, which HAProxy looks up without scanning rules.
 func haproxyPools(b *strings.Builder, s setup) {
 	b.WriteString("  use_backend %[req.hdr(host),lower]\n")
+	options := ""
+	if s.c.Kind == Checking {
+		options = " check"
+	}
 	for _, p := range s.pools() {
-		fmt.Fprintf(b, "backend %s\n  hash-type consistent\n  balance hdr(X-Key)\n  server n0 %s\n  server n1 %s\n", p.host, p.nodes[0], p.nodes[1])
+		fmt.Fprintf(b, "backend %s\n  hash-type consistent\n  balance hdr(X-Key)\n", p.host)
+		for i, address := range p.nodes {
+			fmt.Fprintf(b, "  server n%d %s%s\n", i, address, options)
+		}
 	}
 }
 

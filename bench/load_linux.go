@@ -25,7 +25,7 @@ type Load struct {
 	// the Go runtime, which a relay does not need.
 	MainThread bool
 
-	Sessions string // path of a file with a key on each line; if empty, each connection has its own key
+	Sessions string // path of a file with a key or token on each line; if empty, each connection has its own key
 }
 
 const (

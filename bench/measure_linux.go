@@ -34,6 +34,9 @@ func (h *harness) measure(ctx context.Context, c Case, rounds int) (Result, erro
 	if c.Kind == Resting {
 		return h.measureRest(ctx, c, rounds, ports)
 	}
+	if c.Kind == Checking {
+		return h.measureChecks(ctx, c, rounds, ports, up.cmd.Process.Pid)
+	}
 	var runners []*runner
 	for _, f := range h.entrants(c) {
 		row := f.emptyRow()
@@ -150,6 +153,8 @@ func (h *harness) upstream(ctx context.Context, c Case, cpu int) ([]int, *proces
 	} else if c.NodeTLS {
 		env = oneProcEnv
 		arg = h.tls.both
+	} else if c.Kind == Checking {
+		arg = upstreamWide
 	}
 	cmd := prepare(ctx, syscall.SIGKILL, env, h.self, childUpstream, arg)
 	stdout, err := cmd.StdoutPipe()

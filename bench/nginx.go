@@ -127,7 +127,7 @@ func nginxHTTP(b *strings.Builder, s setup, listen string) {
 		directives, otherLocation = nginxAuth(b, s)
 		pass += directives
 	} else if s.c.Gzip {
-		otherLocation = nginxGzip
+		otherLocation = nginxGzip(s.c)
 	}
 	connection := `""`
 	if s.c.Upgrade {

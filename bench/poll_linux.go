@@ -14,6 +14,7 @@ import (
 // bypass the Go scheduler.
 type poller struct {
 	fd     int
+	wide   bool // listeners accept on all loopback addresses
 	events [512]unix.EpollEvent
 }
 
@@ -44,7 +45,14 @@ func (p *poller) listen(want, id int) (fd, port int, err error) {
 	if err := unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEADDR, 1); err != nil {
 		return -1, 0, fmt.Errorf("set SO_REUSEADDR: %w", err)
 	}
-	if err := unix.Bind(fd, &unix.SockaddrInet4{Addr: loopback, Port: want}); err != nil {
+	address := &unix.SockaddrInet4{Addr: loopback, Port: want}
+	if p.wide {
+		address.Addr = [4]byte{}
+		if err := unix.BindToDevice(fd, "lo"); err != nil {
+			return -1, 0, fmt.Errorf("restrict a listener to loopback: %w", err)
+		}
+	}
+	if err := unix.Bind(fd, address); err != nil {
 		return -1, 0, fmt.Errorf("bind a listener: %w", err)
 	}
 	if err := unix.Listen(fd, 4096); err != nil {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -152,6 +153,28 @@ func parseSchedstat(text string) (run, switches int64, err error) {
 		return 0, 0, fmt.Errorf("schedstat: %w", err)
 	}
 	return run, switches, nil
+}
+
+// connectionsOpened returns the number of TCP connections that all processes of the network namespace have begun.
+func connectionsOpened() (int64, error) {
+	text, err := os.ReadFile("/proc/net/snmp")
+	if err != nil {
+		return 0, fmt.Errorf("read the counters of TCP: %w", err)
+	}
+	return parseActiveOpens(string(text))
+}
+
+// parseActiveOpens reads an snmp file, which has a line of names and then a line of values for each protocol.
+func parseActiveOpens(text string) (int64, error) {
+	column := -1
+	for line := range strings.Lines(text) {
+		fields := strings.Fields(line)
+		if column >= 0 && column < len(fields) {
+			return strconv.ParseInt(fields[column], 10, 64)
+		}
+		column = slices.Index(fields, "ActiveOpens")
+	}
+	return 0, errors.New("snmp has no figure ActiveOpens")
 }
 
 // Machine holds the number of CPUs and their total times since boot, in clock ticks.

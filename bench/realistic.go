@@ -2,6 +2,7 @@ package main
 
 import (
 	"math/rand/v2"
+	"path"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -31,7 +32,7 @@ type exchange struct {
 	want    []byte
 }
 
-// mix holds all requests of a Realistic case.
+// mix holds all requests of a Realistic case. With Gzip, all but the smallest responses are JSON.
 type mix struct {
 	exchanges []exchange
 	upTo      []float64 // cumulative weights of exchanges
@@ -39,14 +40,23 @@ type mix struct {
 
 func newMix(c Case) *mix {
 	m := &mix{}
-	pattern := body(maxBody)
+	paths := make([]string, len(mixSizes))
+	bodies := make([][]byte, len(mixSizes))
+	for i, size := range mixSizes {
+		paths[i] = size.path
+		bodies[i] = body(bodySize(size.path))
+		if c.Gzip && size.path != pathSmall {
+			paths[i] = path.Join(jsonPrefix, size.path)
+			bodies[i] = jsonBody(paths[i])
+		}
+	}
 	sum := 0.0
 	for k := range mixKeys {
-		for _, size := range mixSizes {
-			c.Path = size.path
+		for i, size := range mixSizes {
+			c.Path = paths[i]
 			c.Post = size.post
 			sum += size.share / float64(k+1)
-			m.exchanges = append(m.exchanges, exchange{request2(c, userKey(k)), pattern[:bodySize(c.Path)]})
+			m.exchanges = append(m.exchanges, exchange{request2(c, userKey(k)), bodies[i]})
 			m.upTo = append(m.upTo, sum)
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"strings"
 )
 
-// roost configures Roost with its defaults, but with health checks only in a Realistic case. It has
+// roost configures Roost with its defaults, but with health checks only in a Realistic or Checking case. It has
 // its store and the admin socket only at rest, where they could add to the cost.
 func roost(s setup) ([]string, map[string]string, []string) {
 	var b strings.Builder
@@ -37,6 +37,9 @@ func roost(s setup) ([]string, map[string]string, []string) {
 		fmt.Fprintf(&b, "routes: [ { auth: { pool: login, path: %s, copy: [ %s ] }, key: %q, pool: app0 } ]\n", pathAuth, userHeader, key)
 	case s.c.Gzip:
 		fmt.Fprintf(&b, "routes: [ { match: { path: %s* }, key: %q, compress: true }, { key: %[2]q } ]\n", jsonPrefix, key)
+	case s.c.JWT != "":
+		fmt.Fprintf(&b, "routes: [ { match: { path: %s }, key: { from: \"jwt:sub\", verify: %q }, on_missing_key: reject }, { key: %q } ]\n",
+			pathToken, s.issuer.publicKey, key)
 	case s.c.Agent:
 		fmt.Fprintf(&b, "routes: [ { match: { path: %s }, key: [ %s ], on_missing_key: reject }, { key: %q } ]\n", pathAgent, s.keys, key)
 	case s.cookie:
@@ -59,7 +62,7 @@ func roost(s setup) ([]string, map[string]string, []string) {
 		fmt.Fprintf(&b, "  - { match: { host: [ %s ] }, key: %q, pool: app%d }\n", names, key, i)
 	}
 	roostPools(&b, s)
-	if s.c.Kind == Resting {
+	if s.c.Kind == Resting || s.c.Kind == Checking {
 		fmt.Fprintf(&b, "state: %q\nadmin: { listen: \"off\", socket: %q }\n", filepath.Join(s.dir, "state"), s.adminSocket())
 	} else {
 		b.WriteString("state: \"off\"\nadmin: \"off\"\n")
@@ -79,24 +82,28 @@ func roost(s setup) ([]string, map[string]string, []string) {
 func roostPools(b *strings.Builder, s setup) {
 	b.WriteString("pools:\n")
 	if s.c.Pools > 0 {
-		keeps := ""
+		settings := ""
 		if s.c.Keeps != "" {
-			keeps = "keeps: " + s.c.Keeps + ", "
+			settings = "keeps: " + s.c.Keeps + ", "
+		}
+		if s.c.Kind != Checking {
+			settings += "health: { probe: none }, "
 		}
 		for i, p := range s.pools() {
-			fmt.Fprintf(b, "  app%d: { %shealth: { probe: none }, nodes: [ %q, %q ] }\n", i, keeps, p.nodes[0], p.nodes[1])
+			fmt.Fprintf(b, "  app%d: { %snodes: [ %q, %q ] }\n", i, settings, p.nodes[0], p.nodes[1])
 		}
 		return
 	}
 	if s.c.Auth {
 		fmt.Fprintf(b, "  login: { health: { probe: none }, nodes: [ \"127.0.0.1:%d\" ] }\n", s.nodes[0])
 	}
-	probe := "none"
-	if s.c.Realistic {
-		probe = s.healthPath()
-	}
 	for i := range max(s.c.Apps, 1) {
-		fmt.Fprintf(b, "  app%d:\n    health: { probe: %s }\n", i, probe)
+		fmt.Fprintf(b, "  app%d:\n", i)
+		if s.c.hasHTTPChecks() {
+			fmt.Fprintf(b, "    health: { probe: %s }\n", s.healthPath())
+		} else if s.c.Kind != Checking {
+			b.WriteString("    health: { probe: none }\n")
+		}
 		if s.c.Agent {
 			b.WriteString("    keeps: cache\n") // whatever the key, so that only its cost is compared
 		}
@@ -104,8 +111,8 @@ func roostPools(b *strings.Builder, s setup) {
 			fmt.Fprintf(b, "    tls: { ca: %q, server_name: %s }\n", s.tls.cert, host)
 		}
 		b.WriteString("    nodes:\n")
-		for _, port := range s.nodes {
-			fmt.Fprintf(b, "      - \"127.0.0.1:%d\"\n", port)
+		for _, address := range s.nodeAddresses() {
+			fmt.Fprintf(b, "      - %q\n", address)
 		}
 	}
 }

@@ -64,11 +64,11 @@ type harness struct {
 
 // child runs the bench in one of its child roles.
 func child(what, arg string, out io.Writer) error {
-	if what == childUpstream && arg != "" {
+	if what == childUpstream && arg != "" && arg != upstreamWide {
 		return runNetUpstream(arg, out)
 	}
 	if what == childUpstream {
-		return runUpstream(out)
+		return runUpstream(arg == upstreamWide, out)
 	}
 	if what == childServer {
 		return runServer(arg)

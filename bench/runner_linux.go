@@ -41,6 +41,9 @@ func (h *harness) checked(ctx context.Context, f found, c Case, ports []int, cpu
 	} else {
 		err = check(ctx, r.target, c.Front)
 	}
+	if err == nil && c.JWT != "" {
+		err = r.issueTokens(ctx)
+	}
 	if err == nil && c.Growth != nil {
 		err = r.awaitQuiet(ctx)
 	}
@@ -86,8 +89,12 @@ func (h *harness) newSetup(f found, c Case, ports []int) (setup, error) {
 	if c.RSA && err == nil {
 		cert, err = makeCertificate(dir, rsaKey)
 	}
+	var tokens *issuer
+	if c.JWT != "" && err == nil {
+		tokens, err = newIssuer(dir, c.JWT)
+	}
 	return setup{dir: dir, port: port, nodes: ports, c: c, keys: f.keys, cookie: f.cookie, tuned: f.tuned, root: os.Geteuid() == 0,
-		files: h.files, versionOutput: f.versionOutput, path: f.path, tls: cert, self: h.self}, err
+		files: h.files, versionOutput: f.versionOutput, path: f.path, tls: cert, issuer: tokens, self: h.self}, err
 }
 
 // launch is like start, for a given setup.

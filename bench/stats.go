@@ -29,11 +29,12 @@ type Sample struct {
 	Plain      int64   `json:"uncompressed,omitempty"`                // responses that were not compressed
 
 	// Results without clients.
-	IdleCPU float64 `json:"idle_cpu_ms,omitempty"`   // per second
-	Wakeups float64 `json:"wakeups,omitempty"`       // per second
-	Private int64   `json:"private_bytes,omitempty"` // anonymous memory
-	Shared  int64   `json:"shared_bytes,omitempty"`  // resident pages of files, mostly the executable
-	Start   float64 `json:"start_seconds,omitempty"` // until the first response
+	IdleCPU float64 `json:"idle_cpu_ms,omitempty"`       // per second
+	Wakeups float64 `json:"wakeups,omitempty"`           // per second
+	Private int64   `json:"private_bytes,omitempty"`     // anonymous memory
+	Shared  int64   `json:"shared_bytes,omitempty"`      // resident pages of files, mostly the executable
+	Start   float64 `json:"start_seconds,omitempty"`     // until the first response
+	Early   float64 `json:"early_cpu_seconds,omitempty"` // see Case.EarlySeconds
 	Reload  float64 `json:"reload_cpu_seconds,omitempty"`
 
 	// Results with slow clients.
@@ -193,6 +194,7 @@ func medians(rounds []Sample) Sample {
 		Silent:   pick(rounds, func(s Sample) int64 { return s.Silent }),
 		Kept:     pick(rounds, func(s Sample) int64 { return s.Kept }),
 	}
+	m.Early = pick(rounds, func(s Sample) float64 { return s.Early })
 	m.Kernel = pick(rounds, func(s Sample) float64 { return s.Kernel })
 	m.Size = pick(rounds, func(s Sample) float64 { return s.Size })
 	m.Compressed = pick(rounds, func(s Sample) float64 { return s.Compressed })

@@ -39,13 +39,9 @@ func columns(c Case) []column {
 	others := column{"others", func(r Row) string { return fmt.Sprintf("%.0f %%", r.Median.Others*100) }}
 	errors := count("errors", func(s Sample) int64 { return s.Errors })
 	rss := count("RSS MiB", func(s Sample) int64 { return s.RSS >> 20 })
-	if k == Resting {
+	if k == Resting || k == Checking {
 		var cs []column
-		shown := []Figure{IdleCPU, Wakeups, Private}
-		if c.Pools > 0 {
-			shown = slices.Concat([]Figure{Start, Reload}, shown)
-		}
-		for _, f := range shown {
+		for _, f := range restFigures(c) {
 			cs = append(cs, column{string(f), func(r Row) string { return f.format(f.of(r.Median)) }}, rounds(f))
 		}
 		return append(cs, number("shared", "%.1f MB", func(s Sample) float64 { return float64(s.Shared) / 1e6 }), others)
@@ -87,6 +83,19 @@ func columns(c Case) []column {
 		column{"p99 x", func(r Row) string { return times(r.P99x) }}, column{"p99.9 x", func(r Row) string { return times(r.P999x) }})
 }
 
+// restFigures returns the figures that the table of a case without clients shows.
+func restFigures(c Case) []Figure {
+	switch {
+	case c.EarlySeconds > 0:
+		return []Figure{EarlyCPU, CheckingCPU, Wakeups, CheckingMemory}
+	case c.Kind == Checking:
+		return []Figure{CheckCPU, Wakeups, CheckingMemory}
+	case c.Pools > 0:
+		return []Figure{Start, Reload, IdleCPU, Wakeups, Private}
+	}
+	return []Figure{IdleCPU, Wakeups, Private}
+}
+
 // table prints the results of a case in human-readable form.
 func table(w io.Writer, r Result) error {
 	cs := columns(r.Case)
@@ -119,7 +128,7 @@ func table(w io.Writer, r Result) error {
 		about += fmt.Sprintf(" (%.0f req/s)", r.Case.Rate)
 	}
 	than := "no peer to compare with"
-	if r.Case.Kind == Resting || r.Case.Kind == Transfer {
+	if r.Case.Kind == Resting || r.Case.Kind == Checking || r.Case.Kind == Transfer {
 		than = "a new start in each round"
 	} else if r.Better != "" {
 		than = "x: ratio to " + r.Better + " in the same round"

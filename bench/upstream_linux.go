@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/netip"
+	"strings"
 	"sync/atomic"
 
 	"golang.org/x/sys/unix"
@@ -54,14 +55,18 @@ func newUpstream() *upstream {
 	return u
 }
 
+// upstreamWide is the argument that makes the upstream listen on all loopback addresses.
+const upstreamWide = "wide"
+
 // runUpstream serves until it is killed. It prints the ports it listens on, as JSON.
-func runUpstream(out io.Writer) error {
+func runUpstream(wide bool, out io.Writer) error {
 	p, err := newPoller()
 	if err != nil {
 		return err
 	}
 	u := newUpstream()
 	u.poll = p
+	u.poll.wide = wide
 	for i := range nodes {
 		if err := u.listen(i); err != nil {
 			return err
@@ -264,8 +269,8 @@ func (u *upstream) answer(c *upConn, text []byte) []byte {
 			return authRefused
 		}
 		return u.answers[c.node][pathSmall]
-	case pathJSON60K, pathJSON1M:
-		path := string(target)
+	}
+	if path := string(target); strings.HasPrefix(path, jsonPrefix) {
 		content := jsonBody(path) // built on first use, since few cases need it
 		for i := range nodes {
 			u.answers[i][path] = jsonResponse(i, content)

@@ -72,8 +72,8 @@ func requestTo(host string, c Case, key string) []byte {
 	if c.Rewrite {
 		c.Path = appPrefix + c.Path
 	}
-	b := fmt.Appendf(nil, "%s %s HTTP/1.1\r\nHost: %s\r\nUser-Agent: bench/1.0\r\nAccept: */*\r\nAccept-Encoding: gzip\r\n"+
-		"X-Key: %s\r\nCookie: sid=0123456789abcdef\r\n", method, c.Path, host, key)
+	b := fmt.Appendf(nil, "%s %s HTTP/1.1\r\nHost: %s\r\nUser-Agent: bench/1.0\r\nAccept: */*\r\nAccept-Encoding: %s\r\n"+
+		"X-Key: %s\r\nCookie: sid=0123456789abcdef\r\n", method, c.Path, host, c.acceptEncoding(), key)
 	if c.Upgrade {
 		b = fmt.Appendf(b, "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Version: 13\r\nSec-WebSocket-Key: %s\r\n", wsKey)
 	}

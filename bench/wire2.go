@@ -20,7 +20,7 @@ func request2(c Case, key string) message {
 	if c.GRPC {
 		return message{head: head.with("content-type", "application/grpc", "te", "trailers"), body: grpcMessage(body(c.Post))}
 	}
-	head = head.with("accept", "*/*", "accept-encoding", "gzip", "cookie", "sid=0123456789abcdef")
+	head = head.with("accept", "*/*", "accept-encoding", c.acceptEncoding(), "cookie", "sid=0123456789abcdef")
 	if c.Post > 0 {
 		head = head.with("content-length", strconv.Itoa(c.Post))
 	}

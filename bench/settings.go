@@ -1,0 +1,25 @@
+package main
+
+// settingsCases returns the cases for settings that most sites use: health checks, compression for browsers, and
+// verified tokens.
+func settingsCases() []Case {
+	return []Case{
+		{Name: "checks-tcp", About: "default health checks of 1,000 nodes, no clients", Kind: Checking, Threads: 2, Nodes: 1000,
+			Goal: Goal{CheckCPU, 1, 1}},
+		{Name: "checks-http", About: "HTTP health checks of 1,000 nodes, no clients", Kind: Checking, Threads: 2, Nodes: 1000, HTTPChecks: true,
+			Goal: Goal{CheckCPU, 1, 1}},
+		{Name: "checks-pools-3k", About: "3,000 pools of two nodes with default health checks, no clients", Kind: Checking, Threads: 2,
+			Pools: 3000, EarlySeconds: 10, Goal: Goal{CheckingCPU, 1.5, 1}, MoreGoals: []Goal{{CheckingMemory, 1.5, 1}, {EarlyCPU, 2, 1}}},
+
+		{Name: "zstd-3k", About: "3 KiB of JSON compressed for a browser, 32 connections, one core", Pinned: true, Threads: 1, Conns: 32,
+			Path: pathJSON3K, Gzip: true, Zstd: true, Goal: Goal{CPU, 1, 1}, MoreGoals: []Goal{{Size, 1.10, 1.10}}},
+		{Name: "site-500", About: "the case realistic with its larger bodies as compressed JSON, at 500 req/s, one core", Pinned: true,
+			Threads: 1, Conns: 32, Streams: 1, Rate: 500, Front: TLS, Realistic: true, Gzip: true, Zstd: true, Tuned: true, Longer: 3,
+			Goal: Goal{CPU, 1.1, 1}, MoreGoals: []Goal{{Size, 1.10, 1.10}}},
+
+		{Name: "jwt-rs256", About: "100 B keep-alive GET with the key in a verified RS256 token, 64 connections and tokens, one core", Pinned: true,
+			Threads: 1, Conns: 64, Path: pathSmall, JWT: rs256, Goal: Goal{CPU, 0.5, 0.5}},
+		{Name: "jwt-es256", About: "100 B keep-alive GET with the key in a verified ES256 token, 64 connections and tokens, one core", Pinned: true,
+			Threads: 1, Conns: 64, Path: pathSmall, JWT: es256, Goal: Goal{CPU, 0.3, 0.3}},
+	}
+}
