@@ -13,6 +13,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"roost/internal/core"
+	"roost/internal/traffic/jwt"
 	"roost/internal/traffic/route"
 )
 
@@ -43,6 +44,7 @@ type decoder struct {
 	wrong      map[*yaml.Node]bool // scalars with an error, to suppress follow-up errors
 	collect    *declarations       // if non-nil, collect settings instead of decoding
 	expanded   expansions
+	tokenCache *jwt.Cache // nil until a key verifies tokens
 
 	// Thousands of pools and routes declare the same settings, so their parts are made only once.
 	keys     map[string]*yaml.Node // by name; keys of the effective configuration

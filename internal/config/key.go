@@ -100,7 +100,7 @@ func (r *routeDraft) readKey(d *decoder, v value, pathOK bool) {
 			d.fail(v, CodeFile, "", "the JWT cannot be checked: %v", err)
 			return
 		}
-		sc.Verify = ks
+		sc.Verify = d.tokens().Attach(ks)
 	}
 	k := r.addKey(d, from, sc, regex, pathOK)
 	if k == nil {
@@ -252,4 +252,12 @@ func (d *decoder) checkSpellings(f *configDraft) {
 
 func hasPart(k *core.KeyProgram, from ...core.KeySource) bool {
 	return slices.ContainsFunc(k.Ops, func(op core.KeyOp) bool { return slices.Contains(from, op.From) })
+}
+
+// tokens returns the cache that all verified keys of the configuration share.
+func (d *decoder) tokens() *jwt.Cache {
+	if d.tokenCache == nil {
+		d.tokenCache = &jwt.Cache{}
+	}
+	return d.tokenCache
 }

@@ -92,6 +92,14 @@ type scanner struct {
 }
 
 func (s *scanner) next() {
+	if s.nbits == 0 && len(s.src) >= 4 { // the usual case: three whole bytes
+		a, b, c, d := sextets[s.src[0]], sextets[s.src[1]], sextets[s.src[2]], sextets[s.src[3]]
+		if a|b|c|d <= 63 {
+			s.bits = uint32(a)<<18 | uint32(b)<<12 | uint32(c)<<6 | uint32(d)
+			s.nbits = 24
+			s.src = s.src[4:]
+		}
+	}
 	for s.nbits < 8 {
 		if s.src == "" {
 			// Leftover bits must be zero, and a single leftover character is invalid. Otherwise two
@@ -100,7 +108,7 @@ func (s *scanner) next() {
 			s.c = end
 			return
 		}
-		v := sextet(s.src[0])
+		v := sextets[s.src[0]]
 		if v > 63 {
 			s.broken = true
 			s.src = ""
@@ -116,22 +124,14 @@ func (s *scanner) next() {
 	s.c = int(byte(s.bits >> s.nbits))
 }
 
-// sextet returns the value of a base64url character, or more than 63 if c is invalid.
-func sextet(c byte) byte {
-	switch {
-	case 'A' <= c && c <= 'Z':
-		return c - 'A'
-	case 'a' <= c && c <= 'z':
-		return c - 'a' + 26
-	case '0' <= c && c <= '9':
-		return c - '0' + 52
-	case c == '-':
-		return 62
-	case c == '_':
-		return 63
+// sextets holds the value of each base64url character, and 255 for all other bytes.
+var sextets = func() (values [256]byte) {
+	const alphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
+	for c := range values {
+		values[c] = byte(strings.IndexByte(alphabet, byte(c)))
 	}
-	return 255
-}
+	return values
+}()
 
 func (s *scanner) skipSpace() {
 	for s.c == ' ' || s.c == '\t' || s.c == '\n' || s.c == '\r' {

@@ -7,6 +7,7 @@ import (
 	"crypto/x509"
 	"encoding/base64"
 	"fmt"
+	"math"
 	"strconv"
 
 	"github.com/golang-jwt/jwt/v5"
@@ -33,9 +34,11 @@ type VerifyKey struct {
 
 // Keys verifies JWTs. It implements core.Verifier.
 //
-// A verification takes about 0.1 ms (ES256, BenchmarkVerifyES256). Every request of the route
-// incurs that cost, including those with forged tokens.
-type Keys struct{ keys []verifyKey }
+// A verification takes up to 0.1 ms (ES256, BenchmarkVerify). With a [Cache], only new and forged tokens incur that cost.
+type Keys struct {
+	keys  []verifyKey
+	cache *Cache // may be nil
+}
 
 type verifyKey struct {
 	VerifyKey
@@ -74,7 +77,10 @@ func NewKeys(keys []VerifyKey) (*Keys, error) {
 }
 
 // Fingerprint identifies the keys without revealing any secret.
-func (ks *Keys) Fingerprint() string {
+func (ks *Keys) Fingerprint() string { return ks.describe().Fingerprint() }
+
+// describe returns the ID, algorithm and bytes of each key.
+func (ks *Keys) describe() core.Secret {
 	var all core.Secret
 	for _, k := range ks.keys {
 		material, secret := k.Material.([]byte)
@@ -83,7 +89,7 @@ func (ks *Keys) Fingerprint() string {
 		}
 		all = fmt.Appendf(all, "%q %q %x\n", k.ID, k.Alg, material)
 	}
-	return all.Fingerprint()
+	return all
 }
 
 // methods returns the algorithms for a key's type (RFC 7518, 3.1; RFC 8037, 3.1).
@@ -122,10 +128,23 @@ func findMethod(methods []jwt.SigningMethod, alg string) jwt.SigningMethod {
 // Verify reports whether one of the keys signed the token and now is within its nbf and exp claims,
 // if present. now is in Unix seconds.
 func (ks *Keys) Verify(token string, now int64) bool {
+	if v, known := ks.cache.find(ks, token); known {
+		return v.includes(now)
+	}
 	head, claims, sig, ok := splitJWT(token)
-	if !ok {
+	if !ok || !ks.hasSigned(head, token[:len(head)+1+len(claims)], sig) {
 		return false
 	}
+	v := validityOf(claims)
+	if !v.includes(now) {
+		return false
+	}
+	ks.cache.add(ks, token, v, now)
+	return true
+}
+
+// hasSigned reports whether sig is the signature of text by one of the keys. head is the token's header.
+func (ks *Keys) hasSigned(head, text, sig string) bool {
 	var buf [256]byte
 	alg, kind := findClaim(buf[:0], head, "alg")
 	if kind != claimText {
@@ -143,7 +162,7 @@ func (ks *Keys) Verify(token string, now int64) bool {
 	if err != nil {
 		return false
 	}
-	return ks.checkSignature(string(alg), string(kid), token[:len(head)+1+len(claims)], signature) && validAt(claims, now)
+	return ks.checkSignature(string(alg), string(kid), text, signature)
 }
 
 func (ks *Keys) checkSignature(alg, kid, text string, signature []byte) bool {
@@ -159,20 +178,28 @@ func (ks *Keys) checkSignature(alg, kid, text string, signature []byte) bool {
 	return false
 }
 
-// validAt checks exp and nbf (RFC 7519, 4.1.4 and 4.1.5), which may be fractional.
-func validAt(claims string, now int64) bool {
-	exp, hasExp, ok1 := numericDate(claims, "exp")
-	nbf, hasNbf, ok2 := numericDate(claims, "nbf")
-	t := float64(now)
-	return ok1 && ok2 && (!hasExp || t < exp+leeway) && (!hasNbf || t >= nbf-leeway)
+// validity is the time in which a token is accepted, in Unix seconds and with the leeway. The zero value is empty.
+type validity struct{ from, until float64 }
+
+func (v validity) includes(now int64) bool { return v.from <= float64(now) && float64(now) < v.until }
+
+// validityOf reads nbf and exp (RFC 7519, 4.1.4 and 4.1.5), which may be fractional.
+func validityOf(claims string) validity {
+	exp, expOK := numericDate(claims, "exp", math.Inf(1))
+	nbf, nbfOK := numericDate(claims, "nbf", math.Inf(-1))
+	if !expOK || !nbfOK {
+		return validity{}
+	}
+	return validity{from: nbf - leeway, until: exp + leeway}
 }
 
-func numericDate(claims, name string) (at float64, has, ok bool) {
+// numericDate returns the time in a claim, or absent if the token lacks that claim.
+func numericDate(claims, name string, absent float64) (at float64, ok bool) {
 	var buf [64]byte
 	text, kind := findClaim(buf[:0], claims, name)
 	if kind == claimNone {
-		return 0, false, true
+		return absent, true
 	}
 	at, err := strconv.ParseFloat(string(text), 64)
-	return at, true, kind == claimNumber && err == nil
+	return at, kind == claimNumber && err == nil
 }

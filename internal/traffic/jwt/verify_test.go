@@ -23,7 +23,7 @@ type issuer struct {
 	hmac []byte
 }
 
-func newIssuer(t *testing.T) *issuer {
+func newIssuer(t testing.TB) *issuer {
 	t.Helper()
 	is := &issuer{ec: map[string]*ecdsa.PrivateKey{}, hmac: []byte("0123456789abcdef0123456789abcdef")}
 	var err error
@@ -69,7 +69,7 @@ func (is *issuer) public(alg string) any {
 }
 
 // sign returns a signed token, with the fields of head added to its header.
-func sign(t *testing.T, alg string, key any, head map[string]any, claims jwt.MapClaims) string {
+func sign(t testing.TB, alg string, key any, head map[string]any, claims jwt.MapClaims) string {
 	t.Helper()
 	tok := jwt.NewWithClaims(jwt.GetSigningMethod(alg), claims)
 	for k, v := range head {
@@ -217,23 +217,37 @@ func TestKeysThatCannotVerifyAreRefused(t *testing.T) {
 	}
 }
 
-func BenchmarkVerifyES256(b *testing.B) {
-	k, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		b.Fatal(err)
-	}
-	ks, err := NewKeys([]VerifyKey{{Material: &k.PublicKey}})
-	if err != nil {
-		b.Fatal(err)
-	}
-	token, err := jwt.NewWithClaims(jwt.SigningMethodES256, jwt.MapClaims{"org": "acme", "exp": now + 600}).SignedString(k)
-	if err != nil {
-		b.Fatal(err)
-	}
-	b.ReportAllocs()
-	for b.Loop() {
-		if !ks.Verify(token, now) {
-			b.Fatal("Verify of a valid token = false, want true")
+// BenchmarkVerify compares tokens that the cache knows, new and forged ones, and verification without a cache.
+func BenchmarkVerify(b *testing.B) {
+	is := newIssuer(b)
+	for _, alg := range []string{"HS256", "RS256", "ES256"} {
+		plain := newKeys(b, is.public(alg))
+		cache := &Cache{}
+		cached := cache.Attach(plain)
+		claims := jwt.MapClaims{"iss": "https://login.example.com/", "sub": "user-7919", "aud": "https://api.example.com",
+			"scope": "openid profile email tickets:read tickets:write", "iat": now, "exp": now + 600}
+		token := sign(b, alg, is.private(alg), nil, claims)
+		forged := token[:len(token)-8] + "AAAAAAAA"
+		cached.Verify(token, now)
+		place := &cache.buckets.Load()[tagOf(token)>>(64-bucketBits)][0]
+		for _, c := range []struct {
+			name   string
+			verify func() bool
+			want   bool
+		}{
+			{"without a cache", func() bool { return plain.Verify(token, now) }, true},
+			{"known", func() bool { return cached.Verify(token, now) }, true},
+			{"new", func() bool { place.Store(nil); return cached.Verify(token, now) }, true},
+			{"forged", func() bool { return cached.Verify(forged, now) }, false},
+		} {
+			b.Run(alg+"/"+c.name, func(b *testing.B) {
+				b.ReportAllocs()
+				for b.Loop() {
+					if c.verify() != c.want {
+						b.Fatalf("Verify = %t", !c.want)
+					}
+				}
+			})
 		}
 	}
 }
