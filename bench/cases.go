@@ -56,6 +56,8 @@ type Case struct {
 	JWT string `json:"jwt,omitempty"`
 	// Downloads is the number of additional clients that request pathJSON1M at full speed. It requires Gzip.
 	Downloads int `json:"downloads,omitempty"`
+	// DownloadPath replaces pathJSON1M for those clients.
+	DownloadPath string `json:"download_path,omitempty"`
 	// PerRequest opens a new connection for each request.
 	PerRequest bool `json:"per_request,omitempty"`
 	// Upgrade requests a WebSocket upgrade instead of a body.

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -233,7 +234,8 @@ func (h *harness) besideSlowClients(ctx context.Context, load Load, r *runner, c
 func (h *harness) besideDownloads(ctx context.Context, load Load, r *runner, cpu int, ours ...int) (s Sample, err error) {
 	crowd := Load{Case: load.Case, Port: r.target.port, Warm: load.Warm}
 	crowd.Case.Conns = load.Case.Downloads
-	crowd.Case.Path = pathJSON1M
+	crowd.Case.Path = cmp.Or(load.Case.DownloadPath, pathJSON1M)
+	crowd.Case.Rate = 0
 	var downloads Sample
 	s, err = h.beside(ctx, childDownload, crowd, &downloads, load, r, cpu, ours...)
 	s.Size = downloads.Size

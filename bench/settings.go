@@ -13,6 +13,9 @@ func settingsCases() []Case {
 
 		{Name: "zstd-3k", About: "3 KiB of JSON compressed for a browser, 32 connections, one core", Pinned: true, Threads: 1, Conns: 32,
 			Path: pathJSON3K, Gzip: true, Zstd: true, Goal: Goal{CPU, 1, 1}, MoreGoals: []Goal{{Size, 1.10, 1.10}}},
+		{Name: "zstd-p99", About: "100 B GET at 1,000 req/s beside 32 browsers that download 4 KiB of JSON, two cores shared by all",
+			Threads: 2, Conns: 256, Rate: 1000, Path: pathSmall, Gzip: true, Zstd: true, Downloads: 32, DownloadPath: jsonPrefix + "4k",
+			Goal: Goal{P99, 1, 1}},
 		{Name: "site-500", About: "the case realistic with its larger bodies as compressed JSON, at 500 req/s, one core", Pinned: true,
 			Threads: 1, Conns: 32, Streams: 1, Rate: 500, Front: TLS, Realistic: true, Gzip: true, Zstd: true, Tuned: true, Longer: 3,
 			Goal: Goal{CPU, 1.1, 1}, MoreGoals: []Goal{{Size, 1.10, 1.10}}},
