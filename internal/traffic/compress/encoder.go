@@ -10,6 +10,9 @@ import (
 const (
 	// GzipLevel gives about the sizes of zlib's level 5.
 	GzipLevel = 5
+	// maxFastPiece is the size of the largest piece that gets zstd's fastest level. Up to that size, web content
+	// grows by 2 to 6 % against the default level, and beyond it by more.
+	maxFastPiece = 64 << 10
 	// EncoderSize is roughly the memory of an Encoder that has used both codings.
 	EncoderSize = 3 << 20
 )
@@ -17,10 +20,22 @@ const (
 // Encoder compresses pieces. The zero value is ready for use, and allocates when it first needs a
 // coding. It is not safe for concurrent use.
 type Encoder struct {
-	deflate *flate.Writer
-	zstd    *zstd.Encoder
-	blocks  bytes.Buffer // output of deflate
-	frame   []byte       // output of zstd
+	deflate  *flate.Writer
+	fastZstd *zstd.Encoder // for pieces up to maxFastPiece
+	zstd     *zstd.Encoder
+	blocks   bytes.Buffer // output of deflate
+	frame    []byte       // output of zstd
+}
+
+// IsReady reports whether e has allocated the memory for a piece of n bytes in a coding.
+func (e *Encoder) IsReady(c Coding, n int) bool {
+	switch {
+	case c == Gzip:
+		return e.deflate != nil
+	case n <= maxFastPiece:
+		return e.fastZstd != nil
+	}
+	return e.zstd != nil
 }
 
 // Encode appends the next piece of s in compressed form. history is any number of the bytes that
@@ -56,11 +71,7 @@ func (e *Encoder) deflateBlocks(history, piece []byte) []byte {
 // are valid in the middle of another frame, because the library starts each block without repeat
 // offsets. TestPiecesFormOneStream fails if that changes.
 func (e *Encoder) zstdBlocks(piece []byte) []byte {
-	if e.zstd == nil {
-		e.zstd, _ = zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithWindowSize(1<<zstdWindowLog), // fails only for invalid options
-			zstd.WithEncoderCRC(false), zstd.WithLowerEncoderMem(true))
-	}
-	e.frame = e.zstd.EncodeAll(piece, e.frame[:0])
+	e.frame = e.zstdFor(len(piece)).EncodeAll(piece, e.frame[:0])
 	var header zstd.Header
 	blocks, _ := header.DecodeAndStrip(e.frame)
 	const headerSize, lastBlock, runLength = 3, 1, 1
@@ -74,4 +85,20 @@ func (e *Encoder) zstdBlocks(piece []byte) []byte {
 	}
 	block[0] &^= lastBlock
 	return blocks
+}
+
+// zstdFor returns the encoder for a piece of n bytes. The default level has five times the tables of the fastest. Unless
+// it is used all the time, most of its time goes into fetching them from memory.
+func (e *Encoder) zstdFor(n int) *zstd.Encoder {
+	encoder, level := &e.zstd, zstd.SpeedDefault
+	if n <= maxFastPiece {
+		encoder, level = &e.fastZstd, zstd.SpeedFastest
+	}
+	if *encoder == nil {
+		// By default, the library stores a piece with few matches as it is, although text always gains from Huffman
+		// coding. NewWriter fails only for invalid options.
+		*encoder, _ = zstd.NewWriter(nil, zstd.WithWindowSize(1<<zstdWindowLog), zstd.WithEncoderLevel(level), zstd.WithAllLitEntropyCompression(true),
+			zstd.WithEncoderConcurrency(1), zstd.WithEncoderCRC(false), zstd.WithLowerEncoderMem(true))
+	}
+	return *encoder
 }

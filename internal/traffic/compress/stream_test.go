@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"runtime"
 	"testing"
 
 	"github.com/klauspost/compress/zstd"
@@ -123,4 +124,38 @@ func TestRequestPathDoesNotAllocate(t *testing.T) {
 			t.Errorf("response to Accept-Encoding %q: %v allocations, want 0", accepted, allocations)
 		}
 	}
+}
+
+func TestZstdShrinksTextWithoutRepeats(t *testing.T) {
+	r := rand.New(rand.NewPCG(1, 0))
+	var body []byte
+	for len(body) < 3000 {
+		body = fmt.Appendf(body, "%016x", r.Uint64())
+	}
+	var e Encoder
+	if out := e.Encode(nil, &Stream{Coding: Zstd}, nil, body, true); len(out) > len(body)*6/10 {
+		t.Errorf("%d hexadecimal digits were compressed to %d bytes, want at most 60 %%", len(body), len(out))
+	}
+}
+
+func TestEncoderSizeIsRight(t *testing.T) {
+	body := randomBody(rand.New(rand.NewPCG(1, 0)), MaxPiece)
+	out := make([]byte, 0, 2*MaxPiece)
+	heap := func() int {
+		var m runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&m)
+		return int(m.HeapAlloc)
+	}
+	before := heap()
+	var e Encoder
+	for _, coding := range []Coding{Gzip, Zstd} {
+		for _, size := range []int{maxFastPiece, MaxPiece} {
+			e.Encode(out, &Stream{Coding: coding}, nil, body[:size], true)
+		}
+	}
+	if size := heap() - before; size < EncoderSize*3/4 || size > EncoderSize*5/4 {
+		t.Errorf("an encoder takes %d bytes, want about %d", size, EncoderSize)
+	}
+	runtime.KeepAlive([]any{&e, body, out})
 }

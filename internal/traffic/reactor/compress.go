@@ -19,7 +19,7 @@ import (
 //
 //	compressResponse    the head says that the body is compressed; compressReply for a route's reply
 //	gatherResponse      add bytes from the node to the next piece
-//	sendPiece           the piece is full, the last, or overdue (flushOverdue); queue it for a worker
+//	sendPiece           the piece is full, the last, or overdue (flushOverdue); encode it if it is short, or queue it for a worker
 //	pieceEncoded        the worker has finished (package workers)
 //	writePiece          write the piece as a chunk, and resume the response
 
@@ -31,6 +31,7 @@ const gatherFor = 5 * time.Millisecond
 type compression struct {
 	ex *exchange // nil if the exchange has ended while a worker has the piece
 
+	head    []byte    // the response head, until it is written; it waits only for a body that has arrived whole
 	end     []byte    // the last chunk and the trailers
 	dueAt   mono.Time // when the piece is sent even if it is not full; 0 if it is not waiting
 	lent    int       // memory of the buffers that a worker has
@@ -74,11 +75,24 @@ func (l *loop) beginCompression(ex *exchange) *compression {
 	return c
 }
 
-// compressResponse writes the head of a compressed response, and gathers b, the start of its body. It
-// reports whether more of the response is expected.
+// compressResponse begins a compressed response with its head and b, the start of its body. It reports whether more of
+// the response is expected.
 func (l *loop) compressResponse(ex *exchange, head, b []byte, end bool) bool {
-	l.beginCompression(ex)
-	return l.writeHead(ex, head) && l.gatherResponse(ex, b, end)
+	c := l.beginCompression(ex)
+	c.head = append(c.head, head...)
+	l.keepWriteBuf(head)
+	ex.Answered = true
+	return l.gatherResponse(ex, b, end)
+}
+
+// flushHead writes the head of a compressed response if it is still unsent, and reports whether the attempt continues.
+func (l *loop) flushHead(c *compression) bool {
+	if len(c.head) == 0 {
+		return true
+	}
+	head := append(l.writeBuf[:0], c.head...)
+	c.head = c.head[:0]
+	return l.writeHead(c.ex, head)
 }
 
 // writeHead writes a response head by itself, and reports whether the attempt continues.
@@ -125,19 +139,21 @@ func (l *loop) gatherResponse(ex *exchange, b []byte, end bool) bool {
 	c := ex.compression
 	node := ex.node
 	body := &ex.ResBody
+	var invalid error
 	if len(b) > 0 {
 		pick.BodyBegan(&ex.Attempt)
 		c.Piece = l.buffers.Reserve(c.Piece, len(b))
 		var used int
-		var invalid error
 		c.Piece.B, c.end, used, invalid = body.Decode(c.Piece.B, c.end, b)
-		if invalid != nil {
-			return l.failAttempt(ex, core.StageBody, core.FaultProtocol, invalid)
-		}
 		b = b[used:]
 	}
-	c.Last = body.Body.Done()
+	c.Last = invalid == nil && body.Body.Done()
+	if !c.Last && !l.flushHead(c) {
+		return false
+	}
 	switch {
+	case invalid != nil:
+		return l.failAttempt(ex, core.StageBody, core.FaultProtocol, invalid)
 	case end && !c.Last:
 		return l.failAttempt(ex, core.StageBody, core.FaultReset, h1.ErrTruncated)
 	case c.Last || ex.readSize() < compress.MinPiece:
@@ -208,7 +224,7 @@ func (l *loop) flushPiece(ex *exchange) {
 	l.setResponseTimeouts(ex, ex.Settings().BodyTimeout)
 }
 
-// sendPiece queues the piece for a worker. If the piece is tiny or the queue is full, it writes the
+// sendPiece encodes and writes the piece, or queues it for a worker. If the piece is tiny or the queue is full, it writes the
 // piece uncompressed within the coding's format. It returns false if the client's connection is broken.
 func (l *loop) sendPiece(c *compression) bool {
 	c.dueAt = 0
@@ -216,8 +232,13 @@ func (l *loop) sendPiece(c *compression) bool {
 	if c.Piece != nil {
 		piece = c.Piece.B
 	}
-	if len(piece) >= compress.MinPiece && l.queuePiece(c) {
-		return true
+	if len(piece) >= compress.MinPiece {
+		if c.Last && l.engine.compressors.EncodeShort(&c.Job) {
+			return !c.Failed && l.writePiece(c)
+		}
+		if l.queuePiece(c) {
+			return true
+		}
 	}
 	l.freeBuffer(&c.History)
 	if len(piece) == 0 && !c.Last {
@@ -281,9 +302,10 @@ func (l *loop) pieceEncoded(c *compression) {
 	}
 }
 
-// writePiece writes an encoded piece as a chunk. It returns false if the client's connection is broken.
+// writePiece writes an encoded piece as a chunk, after the head if that is still unsent. It returns false if the client's connection is broken.
 func (l *loop) writePiece(c *compression) bool {
-	out := h1.AppendChunk(l.writeBuf[:0], len(c.Piece.B))
+	out := h1.AppendChunk(append(l.writeBuf[:0], c.head...), len(c.Piece.B))
+	c.head = c.head[:0]
 	out = append(append(out, c.Piece.B...), "\r\n"...)
 	if c.Last {
 		out = append(out, c.end...)
@@ -291,6 +313,9 @@ func (l *loop) writePiece(c *compression) bool {
 	l.keepWriteBuf(out)
 	c.ex.Record.BytesOut += int64(len(c.Piece.B))
 	l.freeBuffer(&c.Piece)
+	if c.Last {
+		return l.writeBatched(c.ex.client, out, nil) == 0
+	}
 	return l.write(c.ex.client, out, nil) == 0
 }
 
@@ -306,7 +331,7 @@ func (l *loop) endCompression(ex *exchange) {
 	}
 	l.freeBuffer(&c.Piece)
 	l.freeBuffer(&c.History)
-	*c = compression{Job: workers.Job{Done: c.Done}, end: emptied(c.end)}
+	*c = compression{Job: workers.Job{Done: c.Done}, head: emptied(c.head), end: emptied(c.end)}
 	l.freeCompressions.Put(c, l.buffers.Share(maxFreeExchanges))
 }
 

@@ -8,6 +8,7 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -137,12 +138,20 @@ func TestClientMayLeaveWhileAWorkerHasItsPiece(t *testing.T) {
 	release := p.holdWorkers(workers.BacklogPerWorker)
 	client := rawClient(t, true)
 	for i, path := range []string{"/", "/endless"} {
-		res := p.mustGet(client, path, "gzip")
+		ctx, leave := context.WithCancel(p.Ctx)
+		var request sync.WaitGroup
+		request.Go(func() { // the head of a body that has arrived whole waits for the worker too
+			if res, err := p.get(ctx, client, path, "gzip"); err == nil {
+				<-ctx.Done()
+				res.Body.Close()
+			}
+		})
 		waittest.For(t, "the piece is queued for a worker", func() bool {
 			_, _, working := p.held()
 			return working == 1
 		})
-		res.Body.Close()
+		leave()
+		request.Wait()
 		if r := p.Wait(i + 1); !r.Aborted {
 			t.Errorf("%s is not recorded as aborted", path)
 		}

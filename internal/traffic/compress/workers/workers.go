@@ -3,6 +3,9 @@
 // On a loop, compressing a megabyte would delay hundreds of small requests. While the workers are overloaded,
 // new responses go out uncompressed, which costs bandwidth instead of causing errors.
 //
+// Handing a piece to a worker and back costs a loop about as much as encoding a few kilobytes. A loop therefore encodes a
+// short piece itself, if it can borrow an idle worker's encoder. Loops own no encoders, so that memory does not grow with them.
+//
 // An encoder sees little of the earlier pieces, so the output is larger than it could be. zstd sees none, so
 // gzip is preferred for a body of unknown length. Joining zstd pieces relies on a property of the library,
 // which a test checks.
@@ -24,6 +27,10 @@ const (
 	BacklogPerWorker = 8 << 20
 	// MinQueuedPiece is the least that a piece counts as, which bounds the number of queued pieces.
 	MinQueuedPiece = 16 << 10
+	// These are the largest pieces that EncodeShort accepts. Each takes about 10 µs. With twice as much, the other
+	// requests of a busy loop would wait longer than with a worker.
+	maxShortZstd = 4 << 10
+	maxShortGzip = 2 << 10
 	// keepEncoderFor is how long an idle worker keeps its encoder.
 	keepEncoderFor = 10 * time.Second
 )
@@ -34,7 +41,7 @@ type Job struct {
 	Piece   *buffer.Buffer // nil if empty; the worker replaces the content by its encoding
 	History *buffer.Buffer // the bytes before the piece; may be nil
 	Last    bool           // the piece ends the body
-	Failed  bool           // the worker has panicked
+	Failed  bool           // the encoder has panicked
 	Done    func()
 	queued  int64 // bytes that count against the backlog
 }
@@ -47,14 +54,15 @@ type Pool struct {
 	Stop         <-chan struct{}
 	ReserveProcs func(workers int) // may be nil
 	Freed        func(bytes int)
-	Panicked     func(cause any) // called on the worker's stack
+	Panicked     func(cause any) // called on the stack of the panic
 
 	Queued    atomic.Int64                     // bytes in the queue and at the workers
 	Responses [compress.Zstd + 1]atomic.Uint64 // by coding; Identity counts those that Admit refused
 	Stored    atomic.Uint64                    // pieces that Submit refused
 
-	start sync.Once
-	queue chan *Job
+	start   sync.Once
+	queue   chan *Job
+	workers []worker
 }
 
 // Admit reports whether the workers have time for another response.
@@ -84,37 +92,67 @@ func (p *Pool) startWorkers() {
 	if reserve := p.ReserveProcs; reserve != nil {
 		p.Go(func() { reserve(p.Workers) })
 	}
-	for range p.Workers {
-		p.Go(p.work)
+	p.workers = make([]worker, p.Workers)
+	for i := range p.workers {
+		p.Go(func() { p.work(&p.workers[i]) })
 	}
+}
+
+// EncodeShort encodes the piece of job on the caller's goroutine, if it is short and a worker's encoder is free. It reports
+// whether it has, and does not call job.Done. It neither blocks nor creates an encoder.
+func (p *Pool) EncodeShort(job *Job) bool {
+	limit := maxShortZstd
+	if job.Stream.Coding == compress.Gzip {
+		limit = maxShortGzip
+	}
+	if len(job.Piece.B) > limit {
+		return false
+	}
+	p.start.Do(p.startWorkers)
+	for i := range p.workers {
+		w := &p.workers[i]
+		if !w.mu.TryLock() {
+			continue
+		}
+		ready := w.encoder.IsReady(job.Stream.Coding, len(job.Piece.B))
+		if ready {
+			p.encode(w, job)
+		}
+		w.mu.Unlock()
+		if ready {
+			return true
+		}
+	}
+	return false
 }
 
 // worker holds the memory of one goroutine of the pool.
 type worker struct {
+	mu      sync.Mutex // guards the fields below; a loop never waits for it
 	encoder compress.Encoder
 	scratch []byte
 	used    bool // a piece was encoded since the last check for idleness
 }
 
-func (p *Pool) work() {
-	var w *worker
-	idle := time.NewTimer(keepEncoderFor)
-	defer idle.Stop()
+func (p *Pool) work(w *worker) {
+	var idle <-chan time.Time // nil while the worker has no encoder
 	for {
 		select {
 		case job := <-p.queue:
-			if w == nil {
-				w = &worker{}
-				idle.Reset(keepEncoderFor)
+			if idle == nil {
+				idle = time.After(keepEncoderFor)
 			}
+			w.mu.Lock()
 			p.encode(w, job)
-		case <-idle.C:
-			if w != nil && w.used {
-				w.used = false
-				idle.Reset(keepEncoderFor)
-			} else if w != nil {
-				w = nil
+			w.mu.Unlock()
+			p.Queued.Add(-job.queued)
+			job.Done()
+		case <-idle:
+			idle = nil
+			if w.releaseIfIdle() {
 				p.Freed(compress.EncoderSize)
+			} else {
+				idle = time.After(keepEncoderFor)
 			}
 		case <-p.Stop:
 			return
@@ -122,22 +160,37 @@ func (p *Pool) work() {
 	}
 }
 
-// encode encodes a piece and returns it to its loop. A panic aborts only the piece's response.
+// releaseIfIdle drops the worker's memory if it has not been used since the last call, and reports whether it has.
+func (w *worker) releaseIfIdle() bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.used {
+		w.used = false
+		return false
+	}
+	w.release()
+	return true
+}
+
+func (w *worker) release() {
+	w.encoder = compress.Encoder{}
+	w.scratch = nil
+}
+
+// encode encodes a piece with the encoder of w, which the caller has locked. A panic aborts only the piece's response.
 func (p *Pool) encode(w *worker, job *Job) {
 	defer func() {
 		if cause := recover(); cause != nil {
-			*w = worker{}
+			w.release()
 			job.Failed = true
 			p.Panicked(cause)
 		}
-		p.Queued.Add(-job.queued)
-		job.Done()
 	}()
 	w.used = true
 	w.scratch = job.encode(&w.encoder, w.scratch)
 }
 
-// encode runs on a worker. It replaces the piece by its encoding, and the history by the piece's end.
+// encode replaces the piece by its encoding, and the history by the piece's end.
 func (job *Job) encode(e *compress.Encoder, scratch []byte) []byte {
 	var history []byte
 	piece := job.Piece.B
