@@ -115,21 +115,39 @@ func (p *Prober) tlsConfig(t *core.NodeTLS) (*tls.Config, error) {
 // get requests the health check path and validates the response. It does not follow redirects,
 // because their target's health is not the node's.
 func (p *Prober) get(ctx context.Context, c net.Conn, t *core.Target) (memory float64, err error) {
-	u, err := url.ParseRequestURI(t.Settings.Path)
+	req, err := p.newRequest(t)
 	if err != nil {
-		return 0, fmt.Errorf("GET %s: not a path", t.Settings.Path)
+		return 0, err
 	}
-	req := (&http.Request{Method: http.MethodGet, URL: u, Host: host(t), Close: true,
-		Header: http.Header{"User-Agent": {p.userAgent}, "Accept": {"*/*"}}}).WithContext(ctx)
-	if usesGRPC(t) {
-		makeHealthCall(req)
-	}
-	what := req.Method + " " + t.Settings.Path
+	req = req.WithContext(ctx)
 	send := sendHTTP1
 	if usesHTTP2(c, t) {
 		send = sendHTTP2
 	}
 	res, err := send(c, req)
+	return judgeResponse(ctx, t, req, res, err)
+}
+
+// newRequest returns the request of an HTTP or gRPC check.
+func (p *Prober) newRequest(t *core.Target) (*http.Request, error) {
+	u, err := url.ParseRequestURI(t.Settings.Path)
+	if err != nil {
+		return nil, fmt.Errorf("GET %s: not a path", t.Settings.Path)
+	}
+	req := &http.Request{Method: http.MethodGet, URL: u, Host: host(t), Close: true,
+		Header: http.Header{"User-Agent": {p.userAgent}, "Accept": {"*/*"}}}
+	if usesGRPC(t) {
+		makeHealthCall(req)
+	}
+	return req, nil
+}
+
+// requestStep names a request in failure reasons.
+func requestStep(t *core.Target, req *http.Request) string { return req.Method + " " + t.Settings.Path }
+
+// judgeResponse reads and validates the response to req. err is the failure to get its head, if any.
+func judgeResponse(ctx context.Context, t *core.Target, req *http.Request, res *http.Response, err error) (memory float64, _ error) {
+	what := requestStep(t, req)
 	if err != nil && ctx.Err() == nil { // a port forwarder accepts and closes connections for a stopped node
 		return 0, connectionError{explain(ctx, t, what, err)}
 	}
@@ -168,8 +186,13 @@ func sendHTTP1(c net.Conn, req *http.Request) (*http.Response, error) {
 	if err := req.Write(c); err != nil {
 		return nil, err
 	}
-	from := &io.LimitedReader{R: c, N: maxHead}
-	buf := bufio.NewReader(from)
+	return readHTTP1(c, bufio.NewReader(nil), req)
+}
+
+// readHTTP1 reads the head of the response to req from r, through buf.
+func readHTTP1(r io.Reader, buf *bufio.Reader, req *http.Request) (*http.Response, error) {
+	from := &io.LimitedReader{R: r, N: maxHead}
+	buf.Reset(from)
 	switch b, err := buf.Peek(4); {
 	case len(b) == 0:
 		return nil, err
@@ -287,11 +310,12 @@ func (o Options) connect(ctx context.Context, d *net.Dialer, network, addr strin
 	return d.DialContext(ctx, network, addr)
 }
 
+// dialer returns the dialer for t. A probe is too short for keep-alive, whose options cost four system calls.
 func dialer(t *core.Target) *net.Dialer {
 	if t.Settings.AllowLinkLocal {
-		return &net.Dialer{}
+		return &net.Dialer{KeepAlive: -1}
 	}
-	return &net.Dialer{Control: refuseForbidden}
+	return &net.Dialer{KeepAlive: -1, Control: refuseForbidden}
 }
 
 // refuseForbidden is a net.Dialer.Control function that rejects forbidden addresses. It runs after

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"net/http"
 	"slices"
@@ -164,6 +165,58 @@ func TestFirstProbesComeSoonAndLaterOnesAtTheIntervalWithJitter(t *testing.T) {
 			if !r.OK || r.Reason != "" || r.Pool != "p" || r.Addr == "" || r.At < mono.Of(start) {
 				t.Fatalf("probe result %+v; want OK without a reason, with its pool, address and time", r)
 			}
+		}
+	})
+}
+
+func TestProbesShareWakeUpsUnlessTheyGoToOneNode(t *testing.T) {
+	for _, nodes := range []int{1000, 1} {
+		withProber(t, func(t *testing.T, w *world, p *Prober) {
+			start := time.Now()
+			var targets []core.Target
+			for i := range 1000 {
+				tg := target(i%nodes, 2*time.Second, time.Second)
+				tg.Pool = core.PoolID(fmt.Sprint(i))
+				targets = append(targets, tg)
+			}
+			w.fail = io.EOF
+			p.Set(targets)
+			pass(time.Minute)
+			together := map[time.Duration]int{}
+			probes := 0
+			for _, tg := range targets[:nodes] {
+				for _, at := range w.probes(tg.Addr, start) {
+					together[at]++
+					probes++
+				}
+			}
+			mean := probes / len(together)
+			most := slices.Max(slices.Collect(maps.Values(together)))
+			if nodes > 1 && (mean < 8 || most > maxBatch) {
+				t.Errorf("a wake-up starts %d probes on average and up to %d, want at least 8 and at most %d", mean, most, maxBatch)
+			}
+			if nodes == 1 && most > 2 {
+				t.Errorf("a node in 1,000 pools gets %d probes at once, want them spread out", most)
+			}
+			if probes < 29_000 || probes > 32_000 {
+				t.Errorf("%d probes in a minute, want about 30,000", probes)
+			}
+		})
+	}
+}
+
+func TestATargetThatReturnsWaitsForTheEndOfItsLastProbe(t *testing.T) {
+	withProber(t, func(t *testing.T, w *world, p *Prober) {
+		w.dialDelay = 2 * time.Second
+		targets := []core.Target{target(0, time.Hour, 10*time.Second)}
+		p.Set(targets)
+		pass(firstProbeWithin)
+		p.Set(nil)
+		pass(0)
+		p.Set(targets)
+		pass(time.Minute)
+		if len(w.started["n0:80"]) != 2 || len(w.results) != 1 {
+			t.Errorf("%d probes and the results %+v, want two probes and the result of the second", len(w.started["n0:80"]), w.results)
 		}
 	})
 }

@@ -70,3 +70,10 @@ func (t *Timing) Next(took time.Duration, random float64) time.Duration {
 	}
 	return max(0, wait-took)
 }
+
+// Earliest returns how soon after the start of the last probe the next may begin, if it is due after gap. Only a
+// regular probe may be early, and stays within the jitter.
+func (t *Timing) Earliest(gap time.Duration) time.Duration {
+	shortest := time.Duration((1 - jitter) * float64(t.interval))
+	return min(gap, max(shortest, gap-t.interval/16))
+}

@@ -1,0 +1,17 @@
+//go:build !linux
+
+package probe
+
+import (
+	"context"
+	"sync"
+)
+
+// connector exists only on Linux. Elsewhere, each probe gets a goroutine.
+type connector struct{}
+
+func startConnector(context.Context, *Prober, *sync.WaitGroup) *connector { return nil }
+
+func (*connector) add(*schedule) bool { return false }
+func (*connector) flush()             {}
+func (*connector) interrupt()         {}
