@@ -33,6 +33,9 @@ type Listed struct{ core.Listing }
 // Probed carries the result of a probe.
 type Probed struct{ core.ProbeResult }
 
+// ProbedTogether carries the results that have arrived since the last step. They share a snapshot. Step does not keep it.
+type ProbedTogether struct{ Results []core.ProbeResult }
+
 // MembersChanged carries the members that are reachable by gossip, including this one.
 type MembersChanged struct{ Members []core.Member }
 
@@ -120,6 +123,7 @@ func (Configured) event()          {}
 func (Edited) event()              {}
 func (Listed) event()              {}
 func (Probed) event()              {}
+func (*ProbedTogether) event()     {}
 func (Tick) event()                {}
 func (MembersChanged) event()      {}
 func (PeerMessage) event()         {}

@@ -25,7 +25,7 @@ const (
 	// when the thread is interrupted while it reads the clock.
 	minClockStep = 100 * time.Millisecond
 
-	// inboxLen is the length of the event queue. Most steps take under a microsecond, and
+	// inboxLen is the length of the queues of events and of probe results. Most steps take under a microsecond, and
 	// publishing 1,000 nodes takes 0.2 ms, so the queue fills only while a large table is built.
 	// Senders then wait.
 	inboxLen = 1024
@@ -78,12 +78,14 @@ type Options struct {
 
 // Loop drives a World. Create it with New and call Run once.
 type Loop struct {
-	opts  Options
-	world *World // owned by Run
-	ticks uint64
-	inbox chan message
-	done  chan struct{} // closed when Run has returned
-	facts atomic.Pointer[Facts]
+	opts    Options
+	world   *World // owned by Run
+	ticks   uint64
+	inbox   chan message
+	results chan core.ProbeResult // apart from inbox, so that they need no allocation
+	batch   ProbedTogether        // reused by takeResults
+	done    chan struct{}         // closed when Run has returned
+	facts   atomic.Pointer[Facts]
 }
 
 // message is an event or a read of the World, with an optional channel for the result.
@@ -101,7 +103,8 @@ func New(o Options) *Loop {
 	if o.Clock == nil {
 		o.Clock = mono.Read
 	}
-	return &Loop{opts: o, world: NewWorld(o.Origin), inbox: make(chan message, inboxLen), done: make(chan struct{})}
+	return &Loop{opts: o, world: NewWorld(o.Origin), inbox: make(chan message, inboxLen), results: make(chan core.ProbeResult, inboxLen),
+		done: make(chan struct{})}
 }
 
 // Run owns the World and processes events until ctx is done. It always returns nil.
@@ -113,7 +116,11 @@ func (l *Loop) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
+		case r := <-l.results:
+			l.batch.Results = append(l.batch.Results, r)
+			l.takeResults(tick)
 		case m := <-l.inbox:
+			l.takeResults(tick) // they may have been submitted before m
 			var err error
 			if m.read != nil {
 				m.read(l.world)
@@ -131,6 +138,22 @@ func (l *Loop) Run(ctx context.Context) error {
 			tick.Prompt = l.world.hasGroups // the leader must soon learn that a single request has opened a room
 			tick.Next(l.needsTicks())
 		}
+	}
+}
+
+// takeResults processes all probe results that have arrived, in one step.
+func (l *Loop) takeResults(tick *idle.Timer) {
+	for range len(l.results) {
+		l.batch.Results = append(l.batch.Results, <-l.results)
+	}
+	if len(l.batch.Results) == 0 {
+		return
+	}
+	l.Step(&l.batch)
+	clear(l.batch.Results)
+	l.batch.Results = l.batch.Results[:0]
+	if l.needsTicks() {
+		tick.Wake()
 	}
 }
 
@@ -264,11 +287,10 @@ func (l *Loop) await(ctx context.Context, m message) error {
 	}
 }
 
-// Probed submits a probe result. While the inbox is full it waits, which delays only the next probe
-// of the same node.
+// Probed submits a probe result. It waits while the queue of results is full.
 func (l *Loop) Probed(r core.ProbeResult) {
 	select {
-	case l.inbox <- message{event: Probed{r}}:
+	case l.results <- r:
 	case <-l.done:
 	}
 }

@@ -42,6 +42,7 @@ type pool struct {
 	inPanic      bool          // no node takes traffic
 	cutOff       bool          // no node is directly reachable, so relays through peers are used
 	stale        bool          // the view is out of date
+	confirmed    bool          // a node has passed its first check since the view was built; by itself, that moves no request
 	urgent       bool          // a node has started or stopped taking traffic since the view was built
 	busy         bool          // see activity
 	stranded     bool          // all owners have failed for good; see isDead
@@ -468,7 +469,12 @@ func (p *pool) checkView(now mono.Time, n *node) {
 	p.urgent = p.urgent || p.staysDown(now, n) != v.StaysDown || p.dismissedKeys(now, n) != v.Dismissed
 	phase := p.phase(now, n, nil)
 	p.urgent = p.urgent || phase.IsUnready() != v.Phase.IsUnready()
-	p.stale = p.stale || p.urgent || phase != v.Phase || weight != v.EffectiveWeight || n.health.State != v.Health || p.isDead(n) != p.view.Liveness.IsDead(n.ref)
+	p.stale = p.stale || p.urgent || weight != v.EffectiveWeight || p.isDead(n) != p.view.Liveness.IsDead(n.ref)
+	if v.Health == core.Checking && n.health.State == core.Healthy {
+		p.confirmed = true
+	} else {
+		p.stale = p.stale || phase != v.Phase || n.health.State != v.Health
+	}
 }
 
 // buildView rebuilds the pool's view.
@@ -525,6 +531,7 @@ func (p *pool) buildView(now mono.Time) {
 	p.view = v
 	p.viewedAt = now
 	p.stale = false
+	p.confirmed = false
 	p.urgent = false
 	p.facts = nil
 }

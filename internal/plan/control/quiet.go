@@ -141,7 +141,7 @@ func (w *World) isQuietPool(p *pool) bool {
 		!slices.ContainsFunc(p.nodes, func(n *node) bool { return n.isPresent() && !w.isQuietNode(p, n) })
 }
 
-func (p *pool) needsUpdate() bool { return p.stale || p.facts == nil || p.urgent }
+func (p *pool) needsUpdate() bool { return p.stale || p.confirmed || p.facts == nil || p.urgent }
 
 // isQuietNode reports whether n is in full service, with nothing left over from a failure.
 func (w *World) isQuietNode(p *pool, n *node) bool {

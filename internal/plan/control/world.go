@@ -25,6 +25,10 @@ const (
 	// weight, such as slow start. Four steps a second are smooth enough for ramps that last
 	// seconds.
 	routineGap = 250 * time.Millisecond
+
+	// manyPools is the number of pools beyond which a node's first pass gets no snapshot of its own, but waits for the next
+	// tick. A snapshot takes time for each pool, so a start would otherwise take time for each pair of them.
+	manyPools = 100
 )
 
 // World holds the entire control state. It is not safe for concurrent use.
@@ -116,7 +120,7 @@ func (w *World) Step(now mono.Time, e Event) []Action {
 		w.reportAnnouncers(now)
 	}
 	switch e.(type) {
-	case Tick, Probed, Counted, LoadReported: // frequent, and limited in their effects
+	case Tick, Probed, *ProbedTogether, Counted, LoadReported: // frequent, and limited in their effects
 	default:
 		w.activity.known = false
 	}
@@ -131,12 +135,17 @@ func (w *World) Step(now mono.Time, e Event) []Action {
 		w.applyListing(now, e.Listing)
 	case Probed:
 		w.judgeProbe(now, &e.ProbeResult)
-		w.publishDue(now)
+		w.publishDue(now, false)
+	case *ProbedTogether:
+		for i := range e.Results {
+			w.judgeProbe(now, &e.Results[i])
+		}
+		w.publishDue(now, false)
 	case MembersChanged:
 		w.updateMembers(now, e.Members)
 	case PeerMessage:
 		w.updatePeer(now, e)
-		w.publishDue(now)
+		w.publishDue(now, false)
 	case LoadReported:
 		w.loads.Receive(e.From, e.Report, now)
 	case ManifestReceived:
@@ -179,7 +188,7 @@ func (w *World) Step(now mono.Time, e Event) []Action {
 		w.endDrains(now)
 		w.runTimers(now)
 		w.moveGroups(now)
-		w.publishDue(now)
+		w.publishDue(now, true)
 		w.updateFacts()
 		w.dropQuietPools()
 	}
@@ -210,13 +219,15 @@ func (w *World) measureLoads(now mono.Time) {
 }
 
 // publishDue updates the views that are due and publishes a snapshot.
-func (w *World) publishDue(now mono.Time) {
+func (w *World) publishDue(now mono.Time, isTick bool) {
+	showsPasses := isTick || len(w.pools) <= manyPools
 	due := false
 	for _, p := range w.busyPools() {
 		if p.conf.Intent.Policy.Owner != core.Shared || p.table.Policy.Owner != core.Shared {
 			w.checkPace(now, p)
 		}
-		if (p.urgent && now.Sub(w.publishedAt) >= urgentGap) || (p.stale && now.Sub(p.viewedAt) >= routineGap) {
+		isStale := p.stale || (p.confirmed && showsPasses)
+		if (p.urgent && now.Sub(w.publishedAt) >= urgentGap) || (isStale && now.Sub(p.viewedAt) >= routineGap) {
 			w.updateView(now, p)
 			due = true
 		}
