@@ -233,7 +233,7 @@ func (l *loop) sendPiece(c *compression) bool {
 		piece = c.Piece.B
 	}
 	if len(piece) >= compress.MinPiece {
-		if c.Last && l.engine.compressors.EncodeShort(&c.Job) {
+		if l.mayEncodeHere(c) && l.engine.compressors.EncodeHere(&c.Job) {
 			return !c.Failed && l.writePiece(c)
 		}
 		if l.queuePiece(c) {
@@ -250,6 +250,24 @@ func (l *loop) sendPiece(c *compression) bool {
 	l.freeBuffer(&c.Piece)
 	c.Piece = stored
 	return l.writePiece(c)
+}
+
+// idleEncodeGap is the least time between two longer pieces that a loop encodes itself. Each takes up to 0.2 ms, so a
+// request that arrives meanwhile is rare, and waits little.
+const idleEncodeGap = 5 * time.Millisecond
+
+// mayEncodeHere reports whether the loop should encode a piece itself, because waking a worker would cost too much.
+func (l *loop) mayEncodeHere(c *compression) bool {
+	switch {
+	case !c.Last:
+		return false
+	case c.IsShort():
+		return true
+	case l.manyEvents || !c.SuitsIdleLoop() || l.now < l.nextIdleEncode:
+		return false
+	}
+	l.nextIdleEncode = l.now.Add(idleEncodeGap)
+	return true
 }
 
 // pieceOverhead is room for the headers and the trailer of a stored piece.

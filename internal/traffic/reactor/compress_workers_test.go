@@ -12,9 +12,11 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"time"
 
 	"roost/internal/machine/waittest"
 	"roost/internal/traffic/buffer"
+	"roost/internal/traffic/compress"
 	"roost/internal/traffic/compress/workers"
 	"roost/internal/traffic/enginetest"
 )
@@ -250,5 +252,31 @@ func testTinyMessages(t *testing.T, coding string) {
 			t.Fatalf("%s: read message %q, error %v; want %q", coding, got, err, want)
 		}
 		next <- fmt.Sprintf("token %d\n", i+1)
+	}
+}
+
+func TestLoopEncodesLongerPiecesOnlyRarelyAndWhileIdle(t *testing.T) {
+	l := &loop{}
+	for i, step := range []struct {
+		after      time.Duration
+		size       int
+		last, busy bool
+		want       bool
+	}{
+		{0, 3 << 10, true, true, true},
+		{0, 3 << 10, false, false, false},
+		{0, 30 << 10, true, true, false},
+		{0, 100 << 10, true, false, false},
+		{0, 30 << 10, true, false, true},
+		{idleEncodeGap / 2, 30 << 10, true, false, false},
+		{0, 3 << 10, true, false, true},
+		{idleEncodeGap / 2, 30 << 10, true, false, true},
+	} {
+		l.now = l.now.Add(step.after)
+		l.manyEvents = step.busy
+		c := &compression{Job: workers.Job{Stream: compress.Stream{Coding: compress.Zstd}, Piece: &buffer.Buffer{B: make([]byte, step.size)}, Last: step.last}}
+		if got := l.mayEncodeHere(c); got != step.want {
+			t.Errorf("step %d, %+v: mayEncodeHere = %t", i, step, got)
+		}
 	}
 }

@@ -27,10 +27,12 @@ const (
 	BacklogPerWorker = 8 << 20
 	// MinQueuedPiece is the least that a piece counts as, which bounds the number of queued pieces.
 	MinQueuedPiece = 16 << 10
-	// These are the largest pieces that EncodeShort accepts. Each takes about 10 µs. With twice as much, the other
+	// shortZstd and shortGzip are the sizes of pieces that take about 10 µs to encode. With twice as much, the other
 	// requests of a busy loop would wait longer than with a worker.
-	maxShortZstd = 4 << 10
-	maxShortGzip = 2 << 10
+	shortZstd = 4 << 10
+	shortGzip = 2 << 10
+	// idleFactor times as much is acceptable for a loop that has nothing else to do.
+	idleFactor = 16
 	// keepEncoderFor is how long an idle worker keeps its encoder.
 	keepEncoderFor = 10 * time.Second
 )
@@ -98,16 +100,22 @@ func (p *Pool) startWorkers() {
 	}
 }
 
-// EncodeShort encodes the piece of job on the caller's goroutine, if it is short and a worker's encoder is free. It reports
-// whether it has, and does not call job.Done. It neither blocks nor creates an encoder.
-func (p *Pool) EncodeShort(job *Job) bool {
-	limit := maxShortZstd
+// IsShort reports whether a busy loop may encode the piece of job itself.
+func (job *Job) IsShort() bool { return len(job.Piece.B) <= job.shortSize() }
+
+// SuitsIdleLoop reports whether a loop may encode the piece of job itself while it has no other work.
+func (job *Job) SuitsIdleLoop() bool { return len(job.Piece.B) <= idleFactor*job.shortSize() }
+
+func (job *Job) shortSize() int {
 	if job.Stream.Coding == compress.Gzip {
-		limit = maxShortGzip
+		return shortGzip
 	}
-	if len(job.Piece.B) > limit {
-		return false
-	}
+	return shortZstd
+}
+
+// EncodeHere encodes the piece of job on the caller's goroutine, if a worker's encoder is free. It reports whether it
+// has, and does not call job.Done. It neither blocks nor creates an encoder.
+func (p *Pool) EncodeHere(job *Job) bool {
 	p.start.Do(p.startWorkers)
 	for i := range p.workers {
 		w := &p.workers[i]

@@ -33,8 +33,8 @@ func newJob(coding compress.Coding, n int) (job *Job, done chan struct{}) {
 	return &Job{Stream: compress.Stream{Coding: coding}, Piece: &buffer.Buffer{B: make([]byte, n)}, Last: true, Done: func() { close(done) }}, done
 }
 
-func TestShortPiecesBorrowTheEncoderOfAnIdleWorker(t *testing.T) {
-	for coding, limit := range map[compress.Coding]int{compress.Gzip: maxShortGzip, compress.Zstd: maxShortZstd} {
+func TestLoopsBorrowTheEncoderOfAnIdleWorker(t *testing.T) {
+	for coding, limit := range map[compress.Coding]int{compress.Gzip: shortGzip, compress.Zstd: shortZstd} {
 		clocktest.Run(t, func(t *testing.T) {
 			freed := make(chan int, 1)
 			ctx, stop := context.WithCancel(t.Context())
@@ -45,20 +45,19 @@ func TestShortPiecesBorrowTheEncoderOfAnIdleWorker(t *testing.T) {
 			expect := func(when string, size int, want bool) {
 				t.Helper()
 				job, _ := newJob(coding, size)
-				if got := p.EncodeShort(job); got != want || (len(job.Piece.B) < size) != want {
-					t.Errorf("%v, %s: EncodeShort = %t, and left %d of %d bytes; want %t", coding, when, got, len(job.Piece.B), size, want)
+				if got := p.EncodeHere(job); got != want || (len(job.Piece.B) < size) != want {
+					t.Errorf("%v, %s: EncodeHere = %t, and left %d of %d bytes; want %t", coding, when, got, len(job.Piece.B), size, want)
 				}
 			}
 			expect("before the worker has an encoder", limit, false)
 			job, done := newJob(coding, limit)
 			p.Submit(job)
 			<-done
-			expect("a longer piece", limit+1, false)
 			p.workers[0].mu.Lock()
 			expect("while the worker is busy", limit, false)
 			p.workers[0].mu.Unlock()
 			for range 10 {
-				expect("while only short pieces use the encoder", limit, true)
+				expect("while only loops use the encoder", limit, true)
 				<-time.After(keepEncoderFor / 2)
 			}
 			<-freed
