@@ -24,7 +24,7 @@ FAULTS =
 BASE = release
 SCENES = 0:360
 # make mutate tries a sample of the mutants of these packages.
-SAMPLED = $(addprefix internal/,plan/moves plan/place plan/intent plan/replica plan/control+sim traffic/admit services/lifecycle)
+SAMPLED = $(addprefix internal/,plan/tables/moves plan/tables/place plan/edits/intent plan/edits/replica plan/control+sim traffic/pick/admit services/lifecycle)
 
 # Use the release flags, so that builds, linters and tests share one set of compiled packages. Binaries are linked without debug
 # information, so the compiler need not write it. "go tool" ignores these flags and would compile everything again, so tools are
@@ -132,7 +132,7 @@ promises: ## check recovery, failover, moves and status in scenes with overlappi
 
 .PHONY: mutate
 mutate: ## plant faults in the packages that decide, and fail if their tests catch under 90 %; SEED=n repeats the samples
-	$(GO) run ./testrun/mutate $(ARGS) internal/traffic/pick internal/traffic/retry internal/plan/health internal/plan/outlier internal/plan/outage+internal/plan/control internal/plan/rollout internal/core/keyload
+	$(GO) run ./testrun/mutate $(ARGS) internal/traffic/pick internal/traffic/pick/retry internal/plan/health internal/plan/health/outlier internal/plan/health/outage+internal/plan/control internal/plan/tables/rollout internal/core/keyload
 	@seed=$(SEED); failed=0; echo "seed $$seed"; for package in $(SAMPLED); do \
 	  $(GO) run ./testrun/mutate -sample 100 -seed $$seed $(ARGS) $$package || failed=1; done; exit $$failed
 

@@ -14,7 +14,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/plan/health"
-	"roost/internal/plan/place"
+	"roost/internal/plan/tables/place"
 )
 
 // Endpoint is a node: a server that receives the requests of some keys.

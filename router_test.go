@@ -10,8 +10,8 @@ import (
 	"roost"
 	"roost/internal/config"
 	"roost/internal/core"
-	"roost/internal/machine/budgettest"
-	"roost/internal/plan/place"
+	"roost/internal/plan/tables/place"
+	"roost/internal/testkit/budgettest"
 )
 
 func endpoints(n int) (nodes []roost.Endpoint) {

@@ -19,7 +19,7 @@ import (
 	"time"
 
 	"roost"
-	"roost/internal/machine/clocktest"
+	"roost/internal/testkit/clocktest"
 )
 
 // pool is three servers behind a Transport.

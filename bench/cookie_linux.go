@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"roost/internal/traffic/sticky"
+	"roost/internal/traffic/pick/sticky"
 )
 
 // openSessions starts the sessions of a case, and writes their keys to a file for the load

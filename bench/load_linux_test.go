@@ -19,7 +19,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // testHarness returns a minimal harness that can start the bench's child processes.

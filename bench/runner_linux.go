@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"time"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // runner is a running contestant.

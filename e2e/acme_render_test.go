@@ -13,8 +13,8 @@ import (
 	"roost/internal/admin/api"
 	"roost/internal/cluster/certs/acmetest"
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 func TestRenderedProgramsServeAutomaticCertificates(t *testing.T) {

@@ -19,11 +19,11 @@ import (
 
 	"roost/internal/cluster/certs/acmetest"
 	"roost/internal/cluster/certs/renewal"
+	"roost/internal/cluster/messages"
 	"roost/internal/format/pki/pkitest"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
-	"roost/internal/plan/wire"
 	"roost/internal/store/etcdtest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // acmeConfig takes the arguments of memberConfig. Its listener web redirects, and its route refuses

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 func TestAdminAPIReportsTrafficAndEvents(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // TestAgentNodesJoinAndLeaveUnderLoad checks a cluster that learns of nodes only from their agents.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // Three agents and two balancers run on separate hosts, under a load of 500 requests a second.

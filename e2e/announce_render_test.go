@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
+	"roost/internal/cluster/messages"
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
 	"roost/internal/plan/control"
-	"roost/internal/plan/wire"
+	"roost/internal/testkit/porttest"
 )
 
 // nginx or HAProxy must keep serving a real agent's service while another member sends malformed announcements.

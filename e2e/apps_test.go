@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 func TestAppExamplesHaveNoWarnings(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 func TestFileFromHtpasswdWorksWithCurlAndChromium(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 
 	"github.com/coder/websocket"
 
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 func TestUsersFileIsReloadedAfterSwapsAndFaults(t *testing.T) {

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
 	"roost/internal/store"
 	"roost/internal/store/dbtest"
+	"roost/internal/testkit/waittest"
 )
 
 // TestThreeBalancersBootedAtOnceAgreeOnAllTheirNodes configures each balancer with different nodes.

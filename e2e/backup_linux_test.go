@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"roost/internal/cluster/certs/acmetest"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 const backupConfig = `

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // listed reports whether the pool's nodes are exactly these addresses with port 80, and whether their source is failing.

@@ -11,7 +11,7 @@ import (
 	_ "modernc.org/sqlite"
 
 	"roost/internal/admin/api"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // awaitConnections waits until the first listener has n connections open.

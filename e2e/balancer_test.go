@@ -17,8 +17,8 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // balancer is a running `roost serve`.

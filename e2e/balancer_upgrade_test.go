@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"roost/internal/admin/api"
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // installed starts a balancer from a replaceable copy of the binary, and returns the path of the copy.

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // natsConfig has a lame duck phase that keeps connections open for longer than a client may be locked out. 30 s is the least duration

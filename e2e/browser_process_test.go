@@ -5,7 +5,7 @@ import (
 	"os/exec"
 	"testing"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // browse opens a page in a Chromium that resolves no names and accepts any certificate. The page's console goes to stderr.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"roost/internal/cluster/bucket/buckettest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // TestMembersJoinByBucketAndSurviveItsOutage gives balancers and an agent neither a key nor each other's addresses.

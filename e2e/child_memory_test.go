@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // awaitSmallAgent waits until an agent has released its startup memory. Only private memory counts:

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // child is a program that a test started. It is killed when the test ends.

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // newClient returns a client with its own connection pool. With h2c, it uses HTTP/2 with prior knowledge.

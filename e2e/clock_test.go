@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // The leader has a node that was added while its clock was an hour ahead. The others reject that edit, but use the leader's table.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"roost/internal/admin/api"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 const rememberConfig = `

@@ -14,7 +14,7 @@ import (
 	"syscall"
 	"testing"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 var debianSuite = flag.String("debian.suite", "", "the Debian `release` in which packages are tested; default: this machine's")

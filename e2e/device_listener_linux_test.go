@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // lineEcho starts a TCP echo server, and returns its address.

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"testing"
 
-	"roost/internal/machine/porttest"
-	"roost/internal/traffic/differ"
+	"roost/internal/testkit/porttest"
+	"roost/internal/traffic/engine/difftest"
 )
 
 var update = flag.Bool("update", false, "rewrite golden files")

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // containerService is a balancer with one service, on a Docker engine's host.

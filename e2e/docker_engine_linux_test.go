@@ -19,7 +19,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 const (

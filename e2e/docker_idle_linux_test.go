@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // checkedServer logs its start and its health checks. With BUSY, it also uses most of a CPU.

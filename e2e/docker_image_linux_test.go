@@ -15,7 +15,7 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // whoami stands in for the application of examples/compose, because the engine has no registry.

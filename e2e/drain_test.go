@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // countingNode is a node that counts how often each request reaches it.

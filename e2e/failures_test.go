@@ -16,10 +16,10 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
 	"roost/internal/store"
 	"roost/internal/store/dbtest"
 	"roost/internal/store/etcdtest"
+	"roost/internal/testkit/waittest"
 )
 
 // TestClusterKeepsServingWhenTheLeaderIsKilled kills and restarts the leader while the other balancers are under load.

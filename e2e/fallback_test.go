@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 func TestFallbackWhileNoNodeIsHealthy(t *testing.T) {

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"roost/internal/cluster/certs/acmetest"
-	"roost/internal/machine/porttest"
 	"roost/internal/store/dbtest"
 	"roost/internal/store/etcdtest"
+	"roost/internal/testkit/porttest"
 )
 
 // faultConfig has one route for each pool. Only n1 and n4 ever fail, and n2 is never drained, so every pool always has a node.

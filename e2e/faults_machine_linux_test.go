@@ -15,8 +15,8 @@ import (
 	"testing"
 
 	"roost/internal/admin/api"
-	"roost/internal/machine/waittest"
 	"roost/internal/store/dbtest"
+	"roost/internal/testkit/waittest"
 )
 
 // faultMachine is a host with a balancer and a small disk. The balancer may be down, or have several processes after an upgrade.

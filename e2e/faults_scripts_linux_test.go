@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // BenchmarkSingleFaults injects the faults that clients must not notice, each alone, and allows only the documented time for agreement.

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // A browser loads a page with six requests at once.

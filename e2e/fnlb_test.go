@@ -15,9 +15,9 @@ import (
 	"syscall"
 	"testing"
 
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
 	"roost/internal/store/dbtest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // fnNode is a minimal fn server. It has an API with one application and one function, invocation, and the version

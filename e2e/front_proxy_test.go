@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // frontProxy is nginx or HAProxy with a master process, and the Roost that writes its file.

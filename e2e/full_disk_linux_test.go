@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 func TestUpgradeOnAFullDiskMovesNoKey(t *testing.T) {

@@ -16,8 +16,8 @@ import (
 	"github.com/coder/websocket"
 
 	"roost/e2e/releasetest"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // TestCommandsApplyToConnectionsOfOlderProcesses leaves a WebSocket with each of three old processes. The newest process must count

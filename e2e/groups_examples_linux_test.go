@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // TestAStickTableSplitsARoom runs examples/haproxy. Two guests stay in a room, and a third comes after HAProxy's entry has expired.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // TestGroupsOfRealClientsStayTogether runs 24 groups, each with a client of every kind, against mosquitto and mochi-mqtt while nodes and

@@ -18,7 +18,7 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // groupsConfig takes the arguments of memberConfig. The last one adds settings to the pool.

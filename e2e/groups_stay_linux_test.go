@@ -17,8 +17,8 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // TestGroupsStayWithTheirBrokers pauses and restarts brokers, with and without a drain. Every group must end on its original broker.

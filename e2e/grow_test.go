@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/waittest"
 	"roost/internal/store/dbtest"
+	"roost/internal/testkit/waittest"
 )
 
 // manual holds the shell commands of a section of docs/guide/clusters.md, which a test follows in order.

@@ -5,7 +5,7 @@ import (
 	"os/exec"
 	"testing"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // startGRPCServer starts gRPC's interoperability server.

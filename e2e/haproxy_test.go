@@ -5,7 +5,7 @@ import (
 	"os/exec"
 	"testing"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // haproxyConfig returns the configuration of an HAProxy that benchmarks compare with Roost. The rules

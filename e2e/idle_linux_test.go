@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"roost/internal/machine/idle"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // wakeUps returns how often the threads of the process have gone to sleep. Preemptions do not count,

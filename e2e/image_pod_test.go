@@ -13,8 +13,8 @@ import (
 	"golang.org/x/crypto/x509roots/fallback/bundle"
 
 	"roost/internal/format/pki/pkitest"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 func newTLSNode(t *testing.T, cert tls.Certificate) string {

@@ -10,7 +10,7 @@ import (
 	"syscall"
 	"testing"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // These tests build the image with its make target, unpack it with the independent tools skopeo and umoci, and run it with runc.

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // keepsVisitor is the client of one key in keepsTable. It records the nodes that serve it.

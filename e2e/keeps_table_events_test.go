@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // keepsEvent is a row of keepsTable. When run has returned, every key sends further requests; see keepsSite.finish.

@@ -14,8 +14,8 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // keepsSite is the setting of one event of keepsTable: balancers with one pool of each kind, on the same three nodes.

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"testing"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // TestBasicsOnThisKernel uses the system calls and the assembly that differ between kernels and architectures. It needs

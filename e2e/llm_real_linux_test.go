@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // inferenceSite is examples/llm.yaml with two servers for the model big, and one for small.

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // BenchmarkLlamaTokenReuse reports the share of prompt tokens that four llama.cpp servers find in their caches.

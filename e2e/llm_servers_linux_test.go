@@ -10,7 +10,7 @@ import (
 	"os/exec"
 	"testing"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // inferenceKey is the API key of the servers that support one.

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"roost/internal/admin/api"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // awaitRefusal waits until the page shows the login form with the given reason, and holds neither a token nor data.

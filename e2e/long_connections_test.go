@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // serveOwners starts a balancer whose pool has owners, and the nodes n1 and n2. Its access log goes to standard output.

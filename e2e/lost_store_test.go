@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/waittest"
 	"roost/internal/store/etcdtest"
+	"roost/internal/testkit/waittest"
 )
 
 func TestRotatedKeyAndEditsSurviveAnEmptiedEtcd(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // The tests in this file run the commands of a page in one bash shell, as typed and in order.

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // dialMany dials n connections, a few at a time, and calls each in a new goroutine for every connection. It returns when all

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // These clients have the addresses that the recipes in docs/guide/routes.md name.

@@ -19,8 +19,8 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 var memoryCgroup = flag.String("memory.cgroup", "", "`path` of a cgroup of version 2 with a memory.max of 128 MiB, for TestSlowTransfersIn128MiB")

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 func TestNodeThatLosesItsRoleLosesItsStreams(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 func TestNewAndMissingKeysAreShownWithoutAlarm(t *testing.T) {

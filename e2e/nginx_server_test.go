@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // nginx is a real server that logs every request it gets.

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 func TestDrainOfADeletedPodExpires(t *testing.T) {

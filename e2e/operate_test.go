@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // TestDrainingANodeFailsNoRequest drains one of three nodes while 1,000 requests/s run, some of them slow.

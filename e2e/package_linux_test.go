@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"roost/e2e/releasetest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // TestPackageUnderSystemd gives each scenario a new machine.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // pairHAProxy keeps serving for as long after a soft stop as Roost does in examples/pair.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // pairUsers are the sessions and tenants of examples/pair, with the nodes that have their data.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // TestASplitNetworkIsServedAndHeals partitions three balancers and ten nodes in several ways, with load on all balancers. A balancer

@@ -12,7 +12,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // patroniCluster is etcd and three Patroni servers, at the addresses of examples/apps/patroni.yaml.

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
 	"roost/internal/store/dbtest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // serversOfFunctions calls 200 functions through an fnlb, and returns the name of each one's server.

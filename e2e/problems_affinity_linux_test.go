@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // misspellKey sends a header whose name is longer than that of the route's key.

@@ -20,11 +20,11 @@ import (
 
 	"roost/internal/cluster/certs/acmetest"
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
 	"roost/internal/store"
 	"roost/internal/store/etcdtest"
 	"roost/internal/store/stores"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // The functions in this file cause the problems of problemScenarios. Each problem must last for the

@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"testing"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 func issueDuplicateIDs(t *testing.T) *balancer {

@@ -14,8 +14,8 @@ import (
 	"roost/e2e/releasetest"
 	"roost/internal/admin/problems"
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // wantedProblem describes a problem. subject is its kind, name and node, separated by spaces. In

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // serveWithMemory starts a balancer with a memory limit. config has one listener and no admin block.

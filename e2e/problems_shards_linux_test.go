@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // breakShards drains one shard, lets one fail, and never adds the third.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // nginxBehind configures nginx to accept PROXY headers, and to respond with the addresses in them.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"roost/e2e/releasetest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // tenantLimit is the number of requests per second that limitedCluster allows for each tenant.

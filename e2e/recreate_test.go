@@ -6,8 +6,8 @@ import (
 	"syscall"
 	"testing"
 
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // A recreated container has the volume of the old one, and a new host name.

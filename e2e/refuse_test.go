@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // TestMalformedRequestsNeverReachANode checks that each malformed request gets an error status and a code, and that the

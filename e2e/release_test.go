@@ -123,8 +123,8 @@ func TestTheModuleCanBeRenamed(t *testing.T) {
 	}
 
 	must(source, nil, "test", "-vet=off", "-run", "^TestArchitecture$", "guards/arch_test.go", "guards/main_test.go")
-	breach := files(source).write(t, "internal/traffic/pick/breach.go", []byte(`package pick; import _ "`+name+`/internal/plan/place"`))
-	if out, code := goCommand(source, nil, "test", "-vet=off", "-run", "^TestArchitecture$", "guards/arch_test.go", "guards/main_test.go"); code == 0 || !strings.Contains(out, "traffic/pick may not import plan/place") {
+	breach := files(source).write(t, "internal/traffic/pick/breach.go", []byte(`package pick; import _ "`+name+`/internal/plan/tables/place"`))
+	if out, code := goCommand(source, nil, "test", "-vet=off", "-run", "^TestArchitecture$", "guards/arch_test.go", "guards/main_test.go"); code == 0 || !strings.Contains(out, "traffic/pick may not import plan/tables/place") {
 		t.Errorf("TestArchitecture with a forbidden import: exit code %d, want a failure that names the import\n%s", code, out)
 	}
 	os.Remove(breach)

@@ -17,7 +17,7 @@ import (
 	"roost/e2e/releasetest"
 	"roost/internal/admin/api"
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // featuresConfig uses the features that the first release lacks: named ports, groups that move, services and announcements. It has the

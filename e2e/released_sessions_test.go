@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"roost/e2e/releasetest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // lastWithoutKeeps is the last release that placed sessions by the hash of their cookie alone.

@@ -12,8 +12,8 @@ import (
 	"roost/e2e/releasetest"
 	"roost/internal/admin/api"
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // persistentState describes the state that must persist: the operator's changes, and the homes of 300 keys.

@@ -13,8 +13,8 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // TestAHundredReloadsDropNothing reloads by signal, API and file change, under 500 WebSockets and 1,000 requests/s. The reloads

@@ -8,7 +8,7 @@ import (
 
 	"roost/e2e/releasetest"
 	"roost/internal/admin/api"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 func rememberingMembers(t testing.TB, c *conversations) []*member {

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // hostileText has the syntax of both programs, and the placeholder of the file's checksum.

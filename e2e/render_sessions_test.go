@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // sessionSite is HAProxy with a rendered file, in front of nodes that respond with their name.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // TestRenderedNginxAndHAProxyKeepKeyAffinity starts nginx and HAProxy with the configuration that Roost writes for them.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 func TestRenderUsesTheVariablesOfTheRunningBalancer(t *testing.T) {

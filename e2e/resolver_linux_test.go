@@ -11,7 +11,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // startResolver runs a name server that resolves every name to 127.0.0.1 until failing is set. It

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // TestRollingRestartsFailNothing replaces balancers as Kubernetes does: it sends SIGTERM, and redirects the clients three seconds

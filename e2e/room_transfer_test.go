@@ -9,7 +9,7 @@ import (
 
 	"github.com/coder/websocket"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 func TestMovedRoomReachesItsNewOwnerOnlyAfterItsConnectionsHaveClosed(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 	"time"
 
 	"roost/internal/cluster/bucket/buckettest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // scrimpSite is a site whose hosts run scrimplb, or Roost in its place. lb1 is the seed, and runs nginx.

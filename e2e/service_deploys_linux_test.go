@@ -13,7 +13,7 @@ import (
 
 	"roost/e2e/releasetest"
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // forBothKinds runs a test with a listener of the service's own, and behind a pool.

@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // recordedSite notes its start and its exit in the file "history". The first instance to get SIGTERM needs

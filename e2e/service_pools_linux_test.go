@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 func TestClientsOfAStartingServiceFollowItsPoolToOtherNodes(t *testing.T) {

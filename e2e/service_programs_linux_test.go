@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // realProgram is a server that binds port 3000 and returns its client's address.

@@ -15,7 +15,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // running is a `roost run` process.

@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // deployedSite is a node.js site without a signal handler. Its version is its argument, or else the content

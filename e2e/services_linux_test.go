@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 const nodeProgram = `

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // sizedApp reads the body of a request for /N, and responds with N bytes and the body's length. Its send buffer is as

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 
 	"github.com/coder/websocket"
 )

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // TestSoak compresses months of changes into minutes, and fails if anything keeps growing. An upgrade would hide
@@ -52,7 +52,7 @@ func startSoak(t *testing.T, gossips bool) *soak {
 
 // buildWithShortDays builds a Roost whose tombstones last three seconds instead of 30 days.
 func buildWithShortDays(t *testing.T) string {
-	source, err := filepath.Abs("../internal/plan/replica/replica.go")
+	source, err := filepath.Abs("../internal/plan/edits/replica/replica.go")
 	if err != nil {
 		t.Fatal(err)
 	}

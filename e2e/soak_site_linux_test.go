@@ -8,7 +8,7 @@ import (
 	"net/http"
 	"testing"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 var soakRounds = flag.Int("soak.rounds", 0, "the `number` of rounds of the soak test, which is skipped without it")

@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 
 	"github.com/miekg/dns"
 )

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 var sourceAway = flag.Duration("source-away", time.Second, "how long the servers of node sources stay down")

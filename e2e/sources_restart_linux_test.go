@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // podGone is the state of a node that is not listed, beside the conditions of a pod.

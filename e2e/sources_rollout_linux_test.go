@@ -18,7 +18,7 @@ import (
 
 	"roost/e2e/releasetest"
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // The conditions of a pod in an EndpointSlice.

@@ -16,7 +16,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 const (

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"roost/internal/admin/api"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // holdingNodes keep each request for /hot open until release is called. release also waits for the clients.

@@ -8,8 +8,8 @@ import (
 
 	"roost/e2e/releasetest"
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
 	"roost/internal/store/etcdtest"
+	"roost/internal/testkit/waittest"
 )
 
 func TestNodesAreReplacedWhileTheStoreIsDown(t *testing.T) {

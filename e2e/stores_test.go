@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // imageRegistry is a real container registry with its own folder.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // TestWrongKeysAndTokensAreRefusedCountedAndLoggedOnce has a balancer with the wrong gossip key try to join a cluster, and calls the

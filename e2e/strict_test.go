@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
 	"roost/internal/store/dbtest"
+	"roost/internal/testkit/waittest"
 )
 
 // bootStrict starts n balancers with a strict pool from a replaceable copy of bin, and waits until all vote.

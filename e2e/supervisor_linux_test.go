@@ -7,8 +7,8 @@ import (
 	"syscall"
 	"testing"
 
-	"roost/internal/machine/waittest"
 	"roost/internal/services/supervisor/protocol"
+	"roost/internal/testkit/waittest"
 )
 
 func upgradeSupervisor(t *testing.T, socket, bin string) {

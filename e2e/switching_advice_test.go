@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // decidingParts returns the parts of a request whose value affects the node that a proxy selects.

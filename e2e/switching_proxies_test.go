@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // decidingPartsFrom is like decidingParts, but sends the requests of client number i with clients(i).

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // switchingSection returns the text below a heading of the page.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 func TestSwitchingInStepsMovesEachKeyOnce(t *testing.T) {

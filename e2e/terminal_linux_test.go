@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 
 	"golang.org/x/sys/unix"
 )

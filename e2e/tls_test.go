@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"roost/internal/format/pki/pkitest"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // sClient makes one request with openssl s_client, and returns all its output.

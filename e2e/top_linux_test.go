@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"roost/internal/admin/api"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // top runs 'roost top' with additional environment variables, and waits for its first frame.

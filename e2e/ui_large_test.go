@@ -18,10 +18,10 @@ import (
 	"roost/internal/admin/view"
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/machine/waittest"
-	"roost/internal/plan/place"
+	"roost/internal/plan/tables/place"
+	"roost/internal/testkit/waittest"
+	"roost/internal/traffic/observe/hitrate"
 	"roost/internal/traffic/pick"
-	"roost/internal/traffic/warm"
 )
 
 // largePool is a balancer whose requests need no sockets. Its table, tracker, view and admin listener are the real ones.

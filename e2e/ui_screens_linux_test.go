@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 func TestWebPageShowsOverviewServicesAndDevices(t *testing.T) {

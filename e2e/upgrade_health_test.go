@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"roost/e2e/releasetest"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 func TestUpgradeSendsNothingToAnUnhealthyNode(t *testing.T) {

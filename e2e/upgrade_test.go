@@ -8,8 +8,8 @@ import (
 	"syscall"
 	"testing"
 
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // TestUpgradesDropNothing replaces a balancer under 500 WebSockets and 1,000 requests/s, and then once more while the first

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"testing"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // A cacheFront starts a balancer for some caches. It returns its address, and a function that changes the list of caches.

@@ -9,8 +9,8 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // startVarnishExample starts the caches of examples/varnish.yaml, and returns that file with their addresses.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/coder/websocket"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // TestSocketsOfOneRoomMeetOnOneNode opens many WebSockets at once.

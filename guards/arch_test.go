@@ -20,6 +20,7 @@ import (
 const folders = `
 core
 format
+testkit
 machine
 store
 traffic plan
@@ -36,11 +37,11 @@ cli
 
 // Pure packages hold the decision logic. They take time and random numbers as arguments, start no goroutine, and import only other pure packages.
 var (
-	pure = strings.Fields(`core core/choices core/choicetable core/keyload core/mono core/sourcekind compat/frozen
+	pure = strings.Fields(`core core/keymemory core/keymemory/keytable core/keyload core/mono core/sourcekind compat/frozen
 		format/dburl format/dockerrun format/htpasswd format/human format/pki format/proxyproto format/textfile
-		traffic/admit traffic/buffer traffic/census traffic/compress traffic/flow traffic/forwardauth traffic/h1 traffic/h2 traffic/mqtt traffic/pick traffic/proxy traffic/queue traffic/rate traffic/retry traffic/redirect traffic/route
-		traffic/jwt traffic/likeness traffic/shadow traffic/sniff traffic/sticky traffic/warm traffic/wsframe
-		plan/apps plan/catchup plan/health plan/intent plan/loads plan/moves plan/outage plan/outlier plan/place plan/preview plan/replica plan/rollout
+		traffic/pick/admit traffic/engine/buffer traffic/engine/conncount traffic/compress traffic/engine/sockbuf traffic/auth/forwardauth traffic/protocol/h1 traffic/protocol/h2 traffic/protocol/mqtt traffic/pick traffic/proxy traffic/mpsc traffic/rate traffic/pick/retry traffic/protocol/redirect traffic/route
+		traffic/auth/jwt traffic/route/keyhint config/unreachable traffic/protocol/sniff traffic/pick/sticky traffic/observe/hitrate traffic/protocol/wsframe
+		plan/announcements plan/catchup plan/health plan/edits/intent plan/loads plan/tables/moves plan/health/outage plan/health/outlier plan/tables/place plan/tables/preview plan/edits/replica plan/tables/rollout
 		admin/api admin/problems render services/lifecycle cluster/seeds/seedlist cluster/certs/renewal discover/nodelist`)
 	banned = []string{"net", "net/http", "os", "os/exec", "database/sql", "log", "log/slog", "math/rand", "math/rand/v2",
 		"crypto/rand", "syscall", "unsafe", "runtime", "context", "sync"}
@@ -50,15 +51,15 @@ var (
 // packages import other packages that do I/O.
 var (
 	shared  = strings.Fields(`machine/atomicfile machine/idle machine/watch admin/logtag discover/rest store/dbtls`)
-	joining = strings.Fields(`traffic/kernel traffic/reactor plan/ledger plan/wire store/stores admin/view services services/supervisor cluster/peers cluster/seeds
-		cluster/peers/peerstest cluster/rates cluster/remember
+	joining = strings.Fields(`traffic/engine/kernel traffic/engine plan/edits/ledger cluster/messages store/stores admin/view services services/supervisor cluster/peers cluster/seeds
+		cluster/peers/peerstest cluster/rates cluster/keysync
 		discover discover/agent discover/announced serve serve/persist compat/fnlb compat/scrimplb cli cli/top`)
 )
 
 // These packages check the engine's handling of HTTP, so they may not use its parsers.
 var (
-	independent = strings.Fields(`traffic/enginetest traffic/differ`)
-	parsers     = strings.Fields(`traffic/h1 traffic/h2 traffic/mqtt traffic/proxy traffic/redirect traffic/sniff traffic/wsframe`)
+	independent = strings.Fields(`traffic/engine/enginetest traffic/engine/difftest`)
+	parsers     = strings.Fields(`traffic/protocol/h1 traffic/protocol/h2 traffic/protocol/mqtt traffic/proxy traffic/protocol/redirect traffic/protocol/sniff traffic/protocol/wsframe`)
 )
 
 type pkg struct {
@@ -160,7 +161,7 @@ func forbidden(name, used string) string {
 		return "only the root package imports the frozen types"
 	case slices.Contains(independent, name) && slices.Contains(parsers, used):
 		return "it must read the protocols by itself"
-	case name == "plan/replica" && used == "store":
+	case name == "plan/edits/replica" && used == "store":
 		return "" // for the record types, which are pure
 	case slices.Contains(pure, name) && !isPure:
 		return "a pure package imports only pure packages"
@@ -206,8 +207,8 @@ func TestArchitecture(t *testing.T) {
 
 func TestArchitectureRulesRefuseWrongImports(t *testing.T) {
 	for _, c := range [][2]string{
-		{"traffic/reactor", "plan/place"}, {"plan/wire", "traffic/pick"}, {"traffic/reactor", "store"}, {"config", "serve"},
-		{"plan/place", "plan/probe"}, {"discover/dns", "discover/docker"}, {"traffic/differ", "traffic/h1"}, {"cli", "compat/frozen"},
+		{"traffic/engine", "plan/tables/place"}, {"plan/control", "traffic/pick"}, {"traffic/engine", "store"}, {"config", "serve"},
+		{"plan/tables/place", "plan/health/probe"}, {"discover/dns", "discover/docker"}, {"traffic/engine/difftest", "traffic/protocol/h1"}, {"cli", "compat/frozen"},
 	} {
 		if forbidden(c[0], c[1]) == "" {
 			t.Errorf("the rules allow %s to import %s, want it forbidden", c[0], c[1])

@@ -29,7 +29,7 @@ func TestEachRowOfTheFailureTableIsAsserted(t *testing.T) {
 		{"a backup of the database is restored", "5 s", "TestARestoredBackupMovesNothing BenchmarkRestoredBackup"},
 	}
 	var want, got []string
-	declared := testNames(t, "e2e", "internal/cli", "internal/plan/loads", "internal/plan/replica", "internal/store/sqlstore", "sim")
+	declared := testNames(t, "e2e", "internal/cli", "internal/plan/loads", "internal/plan/edits/replica", "internal/store/sqlstore", "sim")
 	for _, row := range rows {
 		want = append(want, row.failure+": "+row.times)
 		for name := range strings.FieldsSeq(row.tests) {

@@ -17,7 +17,7 @@ import (
 
 	"roost/internal/admin/problems"
 	"roost/internal/core"
-	"roost/internal/traffic/h1"
+	"roost/internal/traffic/protocol/h1"
 	"roost/internal/traffic/proxy"
 )
 
@@ -155,7 +155,7 @@ func errorCodes(t *testing.T) string {
 		if text := literal(reply.Elts[len(reply.Elts)-1]); len(reply.Elts) == 3 && text != "" && !slices.Contains(texts[code], text) {
 			texts[code] = append(texts[code], text)
 		}
-	}, "internal/traffic/proxy/*.go", "internal/traffic/reactor/*.go")
+	}, "internal/traffic/proxy/*.go", "internal/traffic/engine/*.go")
 	table := header("code", "status", "meaning")
 	for _, code := range slices.Sorted(slices.Values(proxy.Codes())) {
 		if slices.ContainsFunc(parserReasons(), func(r h1.Reason) bool { return r.Code() == code }) {
@@ -214,7 +214,7 @@ func spanAttributes(t *testing.T) string {
 		if name := literal(call.Args[0]); ok && name != "" && (method.Sel.Name == "text" || method.Sel.Name == "number") {
 			all = append(all, name)
 		}
-	}, "internal/traffic/tracing/*.go")
+	}, "internal/traffic/observe/tracing/*.go")
 	if len(all) == 0 {
 		t.Error("found no span attributes in package tracing")
 	}
@@ -336,7 +336,7 @@ func accessLogFields(t *testing.T) string {
 			seen[m[1]] = true
 			table += row("`"+m[1]+"`", meanings[m[1]])
 		}
-	}, "internal/traffic/accesslog/line.go")
+	}, "internal/traffic/observe/accesslog/line.go")
 	if got, want := slices.Sorted(maps.Keys(seen)), slices.Sorted(maps.Keys(meanings)); !slices.Equal(got, want) {
 		t.Errorf("the access log has the fields %v, and the reference explains %v", got, want)
 	}

@@ -10,7 +10,7 @@ import (
 
 	"roost/internal/config"
 	"roost/internal/core"
-	"roost/internal/plan/apps"
+	"roost/internal/plan/announcements"
 	"roost/internal/plan/control"
 )
 

@@ -10,8 +10,8 @@ import (
 	"roost/internal/core/mono"
 	"roost/internal/plan/catchup"
 	"roost/internal/plan/control"
-	"roost/internal/plan/ledger"
-	"roost/internal/plan/moves"
+	"roost/internal/plan/edits/ledger"
+	"roost/internal/plan/tables/moves"
 	"roost/internal/store"
 )
 

@@ -7,7 +7,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/plan/control"
-	"roost/internal/plan/replica"
+	"roost/internal/plan/edits/replica"
 )
 
 // Each process has a monotonic clock with its own origin. The times of day agree, unless a fault sets one.

@@ -7,8 +7,8 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/plan/control"
-	"roost/internal/plan/intent"
-	"roost/internal/plan/ledger"
+	"roost/internal/plan/edits/intent"
+	"roost/internal/plan/edits/ledger"
 	"roost/internal/store"
 )
 

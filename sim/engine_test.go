@@ -7,7 +7,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/plan/control"
-	"roost/internal/traffic/census"
+	"roost/internal/traffic/engine/conncount"
 	"roost/internal/traffic/pick"
 )
 

@@ -7,7 +7,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/plan/place"
+	"roost/internal/plan/tables/place"
 )
 
 // TestNewTableReachesAllBalancersQuickly measures the time from a leader's decision until the balancers use the

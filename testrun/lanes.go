@@ -51,7 +51,7 @@ var (
 		"TestLLMExampleWithLlamaCpp",
 		"TestRollingRestartOfNATSLocksNoClientOut",
 	}
-	slowPackages = []string{"./internal/services/supervisor", "./internal/serve", "./internal/traffic/reactor", "./sim", "./sim/scenes"}
+	slowPackages = []string{"./internal/services/supervisor", "./internal/serve", "./internal/traffic/engine", "./sim", "./sim/scenes"}
 
 	// sequentialPackages share no memory between goroutines, so the race detector can find nothing
 	// in their tests, and the race suite leaves them out. Tests of the packages that call them
@@ -59,10 +59,10 @@ var (
 	sequentialPackages = []string{"./bench/replay", "./sim", "./sim/rollouts", "./sim/scenes/scene", "./packaging/image", "./internal/admin/problems",
 		"./internal/cluster/certs/renewal", "./internal/cluster/seeds/seedlist", "./internal/config", "./internal/config/changes",
 		"./internal/discover/nodelist", "./internal/format/dburl", "./internal/format/human", "./internal/format/proxyproto",
-		"./internal/format/textfile", "./internal/plan/health", "./internal/plan/intent", "./internal/plan/loads",
-		"./internal/plan/moves", "./internal/plan/place", "./internal/plan/preview", "./internal/render",
-		"./internal/services/lifecycle", "./internal/traffic/census", "./internal/traffic/h1", "./internal/traffic/h2",
-		"./internal/traffic/jwt", "./internal/traffic/mqtt", "./internal/traffic/redirect", "./internal/traffic/route", "./internal/traffic/shadow"}
+		"./internal/format/textfile", "./internal/plan/health", "./internal/plan/edits/intent", "./internal/plan/loads",
+		"./internal/plan/tables/moves", "./internal/plan/tables/place", "./internal/plan/tables/preview", "./internal/render",
+		"./internal/services/lifecycle", "./internal/traffic/engine/conncount", "./internal/traffic/protocol/h1", "./internal/traffic/protocol/h2",
+		"./internal/traffic/auth/jwt", "./internal/traffic/protocol/mqtt", "./internal/traffic/protocol/redirect", "./internal/traffic/route", "./internal/config/unreachable"}
 
 	// sequentialTests are the same for single tests of other packages: each runs in one goroutine.
 	sequentialTests = map[string][]string{
@@ -75,8 +75,8 @@ var (
 		"./internal/traffic/pick": {"TestBeginAgreesWithModel"},
 		"./internal/traffic/rate": {"TestMillionClientsDoNotGrowAClusterMember", "TestMillionClientsPassWithoutAllocating",
 			"TestClientBelowTheLimitIsNeverRefused", "TestOverloadGetsTheLimitOfOneBalancer"},
-		"./internal/traffic/reactor": {"TestLoopOnRandomizedFakeKernel", "TestSmallResponseDoesNotWaitForLargeOnes",
+		"./internal/traffic/engine": {"TestLoopOnRandomizedFakeKernel", "TestSmallResponseDoesNotWaitForLargeOnes",
 			"TestStormIsAdmittedAtMoveRate", "TestStormOfThousandsWaitsForTheSuccessor"},
-		"./internal/traffic/warm": {"TestCameHomeShareIsAccurateAfterNodeFailure"},
+		"./internal/traffic/observe/hitrate": {"TestCameHomeShareIsAccurateAfterNodeFailure"},
 	}
 )

@@ -14,7 +14,7 @@ import (
 	"sync"
 	"syscall"
 
-	"roost/internal/machine/seedtest"
+	"roost/internal/testkit/seedtest"
 )
 
 // Timeouts for a test binary. With an empty build cache, the end-to-end test of a release compiles

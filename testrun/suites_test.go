@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/seedtest"
+	"roost/internal/testkit/seedtest"
 )
 
 func TestTestsGetTheRunnersSeedWhateverTheEnvironmentHas(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"slices"
 
 	"roost/internal/core"
-	"roost/internal/traffic/admit"
 	"roost/internal/traffic/pick"
+	"roost/internal/traffic/pick/admit"
 )
 
 // request is one request of a scene. Times are in seconds.

@@ -6,13 +6,13 @@ import (
 	"strconv"
 	"time"
 
+	"roost/internal/cluster/messages"
 	"roost/internal/core"
-	"roost/internal/core/choices"
 	"roost/internal/core/keyload"
+	"roost/internal/core/keymemory"
 	"roost/internal/core/mono"
 	"roost/internal/plan/loads"
-	"roost/internal/plan/place"
-	"roost/internal/plan/wire"
+	"roost/internal/plan/tables/place"
 	"roost/internal/traffic/pick"
 )
 

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"roost/internal/admin/api"
-	"roost/internal/machine/clocktest"
+	"roost/internal/testkit/clocktest"
 )
 
 func TestEventsConformToSlogHandlerRules(t *testing.T) {

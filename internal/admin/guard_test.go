@@ -10,7 +10,7 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
-	"roost/internal/machine/clocktest"
+	"roost/internal/testkit/clocktest"
 )
 
 func TestBadRequestsGetProblemDetails(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
-	"roost/internal/traffic/warm"
+	"roost/internal/traffic/observe/hitrate"
 )
 
 func TestViewsAreServerSentEvents(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 	"syscall"
 	"testing"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // lines collects standard error, so that a test can wait for a line.

@@ -13,7 +13,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"roost/internal/core"
-	"roost/internal/plan/apps"
+	"roost/internal/plan/announcements"
 	"roost/internal/traffic/route"
 )
 

@@ -8,7 +8,7 @@ import (
 	"strings"
 
 	"roost/internal/core"
-	"roost/internal/plan/apps"
+	"roost/internal/plan/announcements"
 	"roost/internal/traffic/rate"
 	"roost/internal/traffic/route"
 )

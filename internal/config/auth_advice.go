@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"roost/internal/config/unreachable"
 	"roost/internal/core"
 	"roost/internal/traffic/route"
-	"roost/internal/traffic/shadow"
 )
 
 func (f *configDraft) checkAuth(d *decoder, order *shadow.Order) {

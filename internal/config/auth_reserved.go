@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"roost/internal/core"
-	"roost/internal/traffic/forwardauth"
+	"roost/internal/traffic/auth/forwardauth"
 	"roost/internal/traffic/route"
 )
 

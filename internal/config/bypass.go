@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
+	"roost/internal/config/unreachable"
 	"roost/internal/traffic/route"
-	"roost/internal/traffic/shadow"
 )
 
 // maxSiblingHosts limits how many hosts of a site's main route are tried for each restriction.

@@ -6,7 +6,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/format/pki"
-	"roost/internal/traffic/jwt"
+	"roost/internal/traffic/auth/jwt"
 )
 
 // checkCertificate reports problems with the certificate files that would affect a TLS handshake.

@@ -8,9 +8,9 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
+	"roost/internal/config/unreachable"
 	"roost/internal/core"
 	"roost/internal/traffic/route"
-	"roost/internal/traffic/shadow"
 )
 
 // config reads the whole configuration and cross-checks its parts. It returns a nil configuration

@@ -10,10 +10,10 @@ import (
 
 	"go.yaml.in/yaml/v4"
 
+	"roost/internal/config/unreachable"
 	"roost/internal/core"
-	"roost/internal/plan/apps"
+	"roost/internal/plan/announcements"
 	"roost/internal/traffic/route"
-	"roost/internal/traffic/shadow"
 )
 
 // maxKeyText is the maximum length of an announced key expression. Real ones are a word or two.

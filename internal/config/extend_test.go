@@ -12,8 +12,8 @@ import (
 
 	"roost/internal/config/changes"
 	"roost/internal/core"
-	"roost/internal/machine/budgettest"
-	"roost/internal/plan/apps"
+	"roost/internal/plan/announcements"
+	"roost/internal/testkit/budgettest"
 )
 
 const (

@@ -14,9 +14,9 @@ import (
 	"strings"
 	"sync"
 
+	"roost/internal/config/unreachable"
 	"roost/internal/core"
 	"roost/internal/traffic/route"
-	"roost/internal/traffic/shadow"
 )
 
 // nodeRef identifies a node by its indexes in Config.Pools and in the pool's nodes.

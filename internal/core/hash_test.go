@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
-	"roost/internal/machine/budgettest"
+	"roost/internal/testkit/budgettest"
 )
 
 // rust13 holds the 64 SipHash-1-3 vectors of Rust's core library (library/coretests/tests/hash/sip.rs). The key is 00 to 0f,

@@ -7,8 +7,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost/internal/core/choicetable"
 	"roost/internal/core/keyload"
+	"roost/internal/core/keymemory/keytable"
 	"roost/internal/core/mono"
 )
 

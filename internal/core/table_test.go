@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"roost/internal/core"
-	"roost/internal/machine/budgettest"
-	"roost/internal/plan/place"
+	"roost/internal/plan/tables/place"
+	"roost/internal/testkit/budgettest"
 )
 
 // table builds a pool's first table over n nodes of different weights. It adds exceptions with up to 12 homes each.

@@ -16,7 +16,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/sourcekind"
 	"roost/internal/discover/nodelist"
-	"roost/internal/machine/clocktest"
+	"roost/internal/testkit/clocktest"
 )
 
 // fakeSource is a source whose answer the test sets.

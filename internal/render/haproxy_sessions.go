@@ -7,9 +7,9 @@ import (
 	"strings"
 
 	"roost/internal/core"
-	"roost/internal/core/choices"
+	"roost/internal/core/keymemory"
+	"roost/internal/traffic/pick/sticky"
 	"roost/internal/traffic/route"
-	"roost/internal/traffic/sticky"
 )
 
 // cookieValues is a regular expression for the results of cookieValue.

@@ -25,9 +25,9 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
-	"roost/internal/traffic/enginetest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
+	"roost/internal/traffic/engine/enginetest"
 )
 
 // certificate writes a self-signed certificate for name and its key, and returns their paths and a pool that trusts it.

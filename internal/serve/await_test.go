@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
 	"roost/internal/store/dbtest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 func TestAStartWaitsForTheSharedDatabase(t *testing.T) {

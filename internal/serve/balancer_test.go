@@ -21,11 +21,11 @@ import (
 
 	"roost/internal/config"
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
 	"roost/internal/serve/persist"
 	"roost/internal/store"
 	"roost/internal/store/mirror"
 	"roost/internal/store/sqlstore"
+	"roost/internal/testkit/waittest"
 )
 
 // patience is how long a connection or a drain may go without progress. It is below the balancer's

@@ -15,8 +15,8 @@ import (
 
 	"roost/internal/core/mono"
 	"roost/internal/discover/announced"
-	"roost/internal/machine/clocktest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/clocktest"
+	"roost/internal/testkit/waittest"
 )
 
 // drainLate starts a balancer and begins its shutdown, which o delays.

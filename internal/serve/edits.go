@@ -10,8 +10,8 @@ import (
 	"roost/internal/admin/logtag"
 	"roost/internal/core"
 	"roost/internal/plan/control"
-	"roost/internal/plan/intent"
-	"roost/internal/plan/ledger"
+	"roost/internal/plan/edits/intent"
+	"roost/internal/plan/edits/ledger"
 )
 
 // changeLock serializes operations that change the served state: startup, operators' changes, node

@@ -13,12 +13,12 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
-	"roost/internal/plan/place"
+	"roost/internal/plan/tables/place"
 	"roost/internal/serve/persist"
 	"roost/internal/store"
 	"roost/internal/store/mirror"
 	"roost/internal/store/sqlstore"
+	"roost/internal/testkit/waittest"
 )
 
 // faultyStore is a store with injectable errors. It outlives the balancers that use it.

@@ -12,18 +12,18 @@ import (
 	"runtime"
 	"sync"
 
+	"roost/internal/cluster/keysync"
 	"roost/internal/cluster/rates"
 	"roost/internal/cluster/relay"
-	"roost/internal/cluster/remember"
 	"roost/internal/core"
 	"roost/internal/machine/cgroup"
 	"roost/internal/machine/headroom"
 	"roost/internal/machine/memory"
 	"roost/internal/machine/watch"
-	"roost/internal/traffic/basicauth"
+	"roost/internal/traffic/auth/basicauth"
+	"roost/internal/traffic/engine"
+	"roost/internal/traffic/observe/hitrate"
 	"roost/internal/traffic/rate"
-	"roost/internal/traffic/reactor"
-	"roost/internal/traffic/warm"
 )
 
 // engine bundles the traffic engine with its resources.

@@ -3,10 +3,10 @@ package serve
 import (
 	"context"
 
+	"roost/internal/cluster/keysync"
 	"roost/internal/cluster/rates"
-	"roost/internal/cluster/remember"
 	"roost/internal/core"
-	"roost/internal/core/choices"
+	"roost/internal/core/keymemory"
 )
 
 // newFeatures returns the list of all features. Control, the engine and peers exist by now, but do

@@ -11,9 +11,9 @@ import (
 	"testing"
 
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
 	"roost/internal/machine/upgrade"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // hookLog records the calls of a feature's hooks.

@@ -6,7 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"roost/internal/traffic/accesslog"
+	"roost/internal/traffic/observe/accesslog"
 )
 
 // accessLog is the access log in use. Reloads replace it.

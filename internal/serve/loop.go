@@ -3,7 +3,7 @@ package serve
 import (
 	"roost/internal/config"
 	"roost/internal/core"
-	"roost/internal/plan/intent"
+	"roost/internal/plan/edits/intent"
 )
 
 // checkLoop rejects a change that adds a node which would send requests in a circle through this

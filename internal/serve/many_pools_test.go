@@ -10,10 +10,10 @@ import (
 	"testing"
 
 	"roost/internal/core"
-	"roost/internal/machine/budgettest"
-	"roost/internal/machine/waittest"
 	"roost/internal/store"
-	"roost/internal/traffic/enginetest"
+	"roost/internal/testkit/budgettest"
+	"roost/internal/testkit/waittest"
+	"roost/internal/traffic/engine/enginetest"
 )
 
 // manyPools returns a configuration of n pools with two nodes and a host route each. No two pools

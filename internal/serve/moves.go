@@ -6,8 +6,8 @@ import (
 	"roost/internal/core"
 	"roost/internal/machine/upgrade"
 	"roost/internal/plan/control"
-	"roost/internal/plan/moves"
-	"roost/internal/plan/place"
+	"roost/internal/plan/tables/moves"
+	"roost/internal/plan/tables/place"
 )
 
 // Rebalance starts evening out the connections across a pool's nodes. With stop, it suspends

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 func TestOlderProcessMovesClientsToNodeAddedAfterUpgrade(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/plan/intent"
+	"roost/internal/plan/edits/intent"
 )
 
 // expireDrains lifts the holds that control reports as expired, until ctx is done.

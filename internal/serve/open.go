@@ -27,9 +27,9 @@ import (
 	"roost/internal/machine/idle"
 	"roost/internal/machine/listen"
 	"roost/internal/plan/control"
-	"roost/internal/plan/ledger"
-	"roost/internal/plan/probe"
-	"roost/internal/plan/tablecache"
+	"roost/internal/plan/edits/ledger"
+	"roost/internal/plan/health/probe"
+	"roost/internal/plan/tables/tablecache"
 	"roost/internal/render/deploy"
 	"roost/internal/serve/history"
 	"roost/internal/serve/persist"
@@ -37,9 +37,9 @@ import (
 	"roost/internal/store"
 	"roost/internal/store/mirror"
 	"roost/internal/store/sqlstore"
-	"roost/internal/traffic/accesslog"
+	"roost/internal/traffic/observe/accesslog"
+	"roost/internal/traffic/observe/hitrate"
 	"roost/internal/traffic/proxy"
-	"roost/internal/traffic/warm"
 )
 
 // stateMode hides the state directory, which holds the token, socket and database, from other

@@ -10,7 +10,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // filesBalancer is a balancer that watches a lookup file, an htpasswd file and a certificate.

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // hasNodesAndNote returns a condition on the first pool. An empty note requires that it has none.

@@ -14,7 +14,7 @@ import (
 	"roost/internal/admin/api"
 	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // reloaded reloads the configuration, and fails the test if the reload fails.

@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"roost/internal/core"
-	"roost/internal/plan/intent"
+	"roost/internal/plan/edits/intent"
 )
 
 // maxReminders is the number of nodes that are logged individually, for each kind of edit.

@@ -26,14 +26,14 @@ import (
 	"roost/internal/machine/listen"
 	"roost/internal/machine/upgrade"
 	"roost/internal/plan/control"
-	"roost/internal/plan/ledger"
-	"roost/internal/plan/probe"
-	"roost/internal/plan/tablecache"
+	"roost/internal/plan/edits/ledger"
+	"roost/internal/plan/health/probe"
+	"roost/internal/plan/tables/tablecache"
 	"roost/internal/render/deploy"
 	"roost/internal/serve/history"
 	"roost/internal/serve/persist"
 	"roost/internal/services"
-	"roost/internal/traffic/tracing"
+	"roost/internal/traffic/observe/tracing"
 )
 
 // Options holds the parameters of a balancer that are not part of its configuration.

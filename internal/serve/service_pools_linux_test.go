@@ -18,9 +18,9 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/machine/listen"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
 	"roost/internal/services/supervisor/protocol"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // byKey returns a configuration that routes /KEY to the instances of a service. Each instance responds with its PID.

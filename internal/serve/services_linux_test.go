@@ -22,10 +22,10 @@ import (
 	"golang.org/x/sys/unix"
 
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
 	"roost/internal/services/supervisor"
 	"roost/internal/services/supervisor/protocol"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // supervise runs this test binary as the service supervisor, as cmd/roost does.

@@ -19,8 +19,8 @@ import (
 
 	"roost/internal/config"
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // zone is a DNS server that lists nodes as the SRV records of one service.

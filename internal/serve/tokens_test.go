@@ -10,7 +10,7 @@ import (
 
 	"github.com/golang-jwt/jwt/v5"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 func TestRememberedTokenIsRefusedOnceItsKeyIsReplaced(t *testing.T) {

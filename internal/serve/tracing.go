@@ -6,7 +6,7 @@ import (
 
 	"roost/internal/config"
 	"roost/internal/core"
-	"roost/internal/traffic/tracing"
+	"roost/internal/traffic/observe/tracing"
 )
 
 // startTracing creates the span exporter when a configuration first enables tracing. The exporter

@@ -8,7 +8,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/machine/atomicfile"
-	"roost/internal/machine/clocktest"
+	"roost/internal/testkit/clocktest"
 )
 
 func TestUnsavedFileIsWrittenSoonAfterAnOutageOfAnyLength(t *testing.T) {

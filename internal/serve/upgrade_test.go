@@ -19,9 +19,9 @@ import (
 	"roost/internal/config"
 	"roost/internal/core"
 	"roost/internal/machine/listen"
-	"roost/internal/machine/porttest"
 	"roost/internal/machine/upgrade"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // childRole is the environment variable that makes this test binary run as an upgrade's new process.

@@ -13,12 +13,12 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/budgettest"
-	"roost/internal/machine/porttest"
 	"roost/internal/machine/upgrade"
-	"roost/internal/machine/waittest"
-	"roost/internal/plan/place"
+	"roost/internal/plan/tables/place"
 	"roost/internal/store"
+	"roost/internal/testkit/budgettest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 func TestConnectionsFromBeforeUpgradeAreCountedAndClosed(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // Without these kinds, the view would hide an operator's first changes, and a port scan would fill its list of events.

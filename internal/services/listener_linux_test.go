@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/budgettest"
 	"roost/internal/services/supervisor/protocol"
+	"roost/internal/testkit/budgettest"
 )
 
 // A client that connects while the process is out of descriptors is accepted later.

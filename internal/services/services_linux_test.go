@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
 	"roost/internal/services/supervisor"
+	"roost/internal/testkit/waittest"
 )
 
 // mock is a fake supervisor that records calls and runs no programs.

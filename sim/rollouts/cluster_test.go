@@ -10,7 +10,7 @@ import (
 
 	"roost/internal/config"
 	"roost/internal/core"
-	"roost/internal/core/choices"
+	"roost/internal/core/keymemory"
 	"roost/internal/core/mono"
 	"roost/internal/plan/catchup"
 	"roost/internal/plan/control"

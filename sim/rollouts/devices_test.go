@@ -8,12 +8,12 @@ import (
 	"testing"
 	"time"
 
+	"roost/internal/cluster/messages"
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/plan/control"
-	"roost/internal/plan/place"
-	"roost/internal/plan/wire"
-	"roost/internal/traffic/census"
+	"roost/internal/plan/tables/place"
+	"roost/internal/traffic/engine/conncount"
 	"roost/internal/traffic/pick"
 )
 

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"roost/internal/machine/seedtest"
+	"roost/internal/testkit/seedtest"
 )
 
 // verdict is the result for one mutant. Among several suites, the highest counts.

@@ -4,8 +4,8 @@ import (
 	"strings"
 
 	"roost/internal/core"
+	"roost/internal/traffic/pick/sticky"
 	"roost/internal/traffic/route"
-	"roost/internal/traffic/sticky"
 )
 
 // noteNewCookie explains set_cookie for a request without a key.

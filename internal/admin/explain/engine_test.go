@@ -25,9 +25,9 @@ import (
 	"roost/internal/config"
 	"roost/internal/core"
 	"roost/internal/plan/control"
-	"roost/internal/traffic/basicauth"
+	"roost/internal/traffic/auth/basicauth"
+	"roost/internal/traffic/engine"
 	"roost/internal/traffic/rate"
-	"roost/internal/traffic/reactor"
 )
 
 const patience = 20 * time.Second

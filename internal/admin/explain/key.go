@@ -9,8 +9,8 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/traffic/pick"
+	"roost/internal/traffic/pick/sticky"
 	"roost/internal/traffic/route"
-	"roost/internal/traffic/sticky"
 )
 
 // Key returns the placement of a key in a pool. If the pool does not exist, the error is a

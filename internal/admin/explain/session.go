@@ -6,12 +6,12 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
-	"roost/internal/core/choices"
+	"roost/internal/core/keymemory"
 	"roost/internal/core/mono"
 	"roost/internal/format/human"
 	"roost/internal/traffic/pick"
+	"roost/internal/traffic/pick/sticky"
 	"roost/internal/traffic/route"
-	"roost/internal/traffic/sticky"
 )
 
 // describeSession is like remembered, for a pool that keeps sessions. The node is the one that pick

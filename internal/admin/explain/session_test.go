@@ -12,11 +12,11 @@ import (
 	"roost/internal/admin/explain"
 	"roost/internal/config"
 	"roost/internal/core"
-	"roost/internal/core/choices"
+	"roost/internal/core/keymemory"
 	"roost/internal/core/mono"
 	"roost/internal/plan/control"
 	"roost/internal/traffic/pick"
-	"roost/internal/traffic/sticky"
+	"roost/internal/traffic/pick/sticky"
 )
 
 const sessionFile = `

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/clocktest"
+	"roost/internal/testkit/clocktest"
 )
 
 // blockedWriter blocks each Write until shut is closed.

@@ -7,7 +7,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/traffic/warm"
+	"roost/internal/traffic/observe/hitrate"
 )
 
 func TestKeyNotFoundWarnsOnlyOnStrongEvidence(t *testing.T) {

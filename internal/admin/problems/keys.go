@@ -6,7 +6,7 @@ import (
 	"roost/internal/admin/api"
 	"roost/internal/core"
 	"roost/internal/format/human"
-	"roost/internal/traffic/warm"
+	"roost/internal/traffic/observe/hitrate"
 )
 
 // maxNamedKeys is the number of failing keys that a problem names.

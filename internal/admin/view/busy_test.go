@@ -9,7 +9,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/keyload"
 	"roost/internal/core/mono"
-	"roost/internal/traffic/warm"
+	"roost/internal/traffic/observe/hitrate"
 )
 
 func TestDominantKeyIsNamedForTenSeconds(t *testing.T) {

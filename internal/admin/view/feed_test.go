@@ -14,7 +14,7 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
-	"roost/internal/traffic/warm"
+	"roost/internal/traffic/observe/hitrate"
 )
 
 // randomize gives a node random traffic and figures.

@@ -12,7 +12,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/format/human"
-	"roost/internal/traffic/warm"
+	"roost/internal/traffic/observe/hitrate"
 )
 
 const (

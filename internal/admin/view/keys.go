@@ -9,11 +9,11 @@ import (
 	"roost/internal/admin/api"
 	"roost/internal/admin/explain"
 	"roost/internal/core"
-	"roost/internal/core/choices"
+	"roost/internal/core/keymemory"
 	"roost/internal/core/mono"
 	"roost/internal/format/human"
+	"roost/internal/traffic/observe/hitrate"
 	"roost/internal/traffic/pick"
-	"roost/internal/traffic/warm"
 )
 
 const (

@@ -9,9 +9,9 @@ import (
 	"roost/internal/admin/api"
 	"roost/internal/core"
 	"roost/internal/format/human"
+	"roost/internal/traffic/observe/hitrate"
 	"roost/internal/traffic/rate"
 	"roost/internal/traffic/route"
-	"roost/internal/traffic/warm"
 )
 
 const maxLimited = 20

@@ -6,7 +6,7 @@ import (
 
 	"roost/internal/admin/problems"
 	"roost/internal/core"
-	"roost/internal/traffic/warm"
+	"roost/internal/traffic/observe/hitrate"
 )
 
 // latencyEvery is the number of ticks between samples of a node's latency histogram, which is

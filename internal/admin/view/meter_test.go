@@ -10,7 +10,7 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
-	"roost/internal/machine/budgettest"
+	"roost/internal/testkit/budgettest"
 )
 
 func TestViewCoversTheLastTenSeconds(t *testing.T) {

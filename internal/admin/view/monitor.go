@@ -24,8 +24,8 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/machine/idle"
+	"roost/internal/traffic/observe/hitrate"
 	"roost/internal/traffic/rate"
-	"roost/internal/traffic/warm"
 )
 
 // Tracker is the subset of [warm.Tracker] that a Monitor uses.

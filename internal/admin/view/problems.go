@@ -12,8 +12,8 @@ import (
 	"roost/internal/admin/problems"
 	"roost/internal/core"
 	"roost/internal/core/mono"
+	"roost/internal/traffic/observe/hitrate"
 	"roost/internal/traffic/pick"
-	"roost/internal/traffic/warm"
 )
 
 const (

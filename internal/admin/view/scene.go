@@ -11,7 +11,7 @@ import (
 	"roost/internal/admin/problems"
 	"roost/internal/core"
 	"roost/internal/format/human"
-	"roost/internal/traffic/warm"
+	"roost/internal/traffic/observe/hitrate"
 )
 
 // scene holds the inputs of one view. The only changing data that its methods read are counters.

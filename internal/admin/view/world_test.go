@@ -13,8 +13,8 @@ import (
 	"roost/internal/admin/api"
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/machine/clocktest"
-	"roost/internal/traffic/warm"
+	"roost/internal/testkit/clocktest"
+	"roost/internal/traffic/observe/hitrate"
 )
 
 // world is a fake balancer, including the tracker of warm keys.

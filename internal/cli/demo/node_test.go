@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/clocktest"
+	"roost/internal/testkit/clocktest"
 )
 
 // testNode returns a node without a listener.

@@ -8,7 +8,7 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
-	"roost/internal/machine/clocktest"
+	"roost/internal/testkit/clocktest"
 )
 
 func TestFollowReconnectsAndGivesUp(t *testing.T) {

@@ -21,8 +21,8 @@ import (
 	"roost/internal/cluster/certs/acmetest"
 	"roost/internal/cluster/certs/renewal"
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
 	"roost/internal/plan/catchup"
+	"roost/internal/testkit/waittest"
 )
 
 const name = "shop.test"

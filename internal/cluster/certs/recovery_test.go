@@ -20,8 +20,8 @@ import (
 	"roost/internal/cluster/certs/acmetest"
 	"roost/internal/cluster/certs/renewal"
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // awaitFailure waits until the orders of all names have failed, and returns the first name's status.

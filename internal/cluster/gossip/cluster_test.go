@@ -16,8 +16,8 @@ import (
 	"roost/internal/cluster/gossip"
 	"roost/internal/cluster/gossip/gossiptest"
 	"roost/internal/core"
-	"roost/internal/machine/clocktest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/clocktest"
+	"roost/internal/testkit/waittest"
 )
 
 var key = []byte("0123456789abcdef")

@@ -17,7 +17,7 @@ import (
 
 	"roost/internal/cluster/gossip"
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // child is the environment variable that runs the test binary as a member. It holds a name, a seed and roles.

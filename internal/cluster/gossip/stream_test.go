@@ -16,7 +16,7 @@ import (
 	"roost/internal/cluster/gossip"
 	"roost/internal/cluster/gossip/gossiptest"
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // opened is an incoming stream.

@@ -6,11 +6,11 @@ import (
 	"testing"
 
 	"roost/internal/cluster/gossip"
+	"roost/internal/cluster/messages"
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
 	"roost/internal/plan/control"
-	"roost/internal/plan/wire"
 	"roost/internal/store"
+	"roost/internal/testkit/waittest"
 )
 
 func TestAddressOfMemberThatLeftIsRemovedFromFileAndStore(t *testing.T) {

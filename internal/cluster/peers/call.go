@@ -11,12 +11,12 @@ import (
 	"time"
 
 	"roost/internal/cluster/gossip"
+	"roost/internal/cluster/messages"
 	"roost/internal/core"
 	"roost/internal/plan/catchup"
 	"roost/internal/plan/control"
-	"roost/internal/plan/moves"
-	"roost/internal/plan/replica"
-	"roost/internal/plan/wire"
+	"roost/internal/plan/edits/replica"
+	"roost/internal/plan/tables/moves"
 )
 
 // requestTimeout is the timeout for a request. Fetching the largest cluster's tables takes a second.

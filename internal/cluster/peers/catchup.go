@@ -10,7 +10,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/plan/catchup"
-	"roost/internal/plan/replica"
+	"roost/internal/plan/edits/replica"
 )
 
 const (

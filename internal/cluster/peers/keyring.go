@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"roost/internal/admin/api"
+	"roost/internal/cluster/messages"
 	"roost/internal/core"
-	"roost/internal/plan/wire"
 	"roost/internal/store"
 )
 

@@ -15,8 +15,8 @@ import (
 	"roost/internal/cluster/gossip"
 	"roost/internal/core"
 	"roost/internal/machine/atomicfile"
-	"roost/internal/machine/waittest"
 	"roost/internal/store"
+	"roost/internal/testkit/waittest"
 )
 
 func rotatedKey() []byte { return bytes.Repeat([]byte{7}, 32) }

@@ -3,10 +3,10 @@ package peers
 import (
 	"context"
 
+	"roost/internal/cluster/messages"
 	"roost/internal/core"
 	"roost/internal/plan/control"
 	"roost/internal/plan/loads"
-	"roost/internal/plan/wire"
 )
 
 // ReportLoad sends a load report to the other balancers without blocking.

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"sync"
 
+	"roost/internal/cluster/messages"
 	"roost/internal/core"
 	"roost/internal/plan/control"
-	"roost/internal/plan/wire"
 )
 
 var errNoCluster = &core.ChangeError{Code: core.CodeBadChange, Text: "this balancer is not in a cluster: start it with --gossip"}

@@ -25,14 +25,14 @@ import (
 	"time"
 
 	"roost/internal/cluster/gossip"
+	"roost/internal/cluster/messages"
 	"roost/internal/cluster/seeds"
 	"roost/internal/core"
 	"roost/internal/format/dburl"
 	"roost/internal/machine/atomicfile"
 	"roost/internal/plan/catchup"
 	"roost/internal/plan/control"
-	"roost/internal/plan/tablecache"
-	"roost/internal/plan/wire"
+	"roost/internal/plan/tables/tablecache"
 	"roost/internal/store"
 )
 

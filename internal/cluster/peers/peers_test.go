@@ -15,14 +15,14 @@ import (
 	"testing/synctest"
 
 	"roost/internal/cluster/gossip"
+	"roost/internal/cluster/messages"
 	"roost/internal/core"
-	"roost/internal/machine/clocktest"
-	"roost/internal/machine/waittest"
 	"roost/internal/plan/catchup"
 	"roost/internal/plan/control"
-	"roost/internal/plan/tablecache"
-	"roost/internal/plan/wire"
+	"roost/internal/plan/tables/tablecache"
 	"roost/internal/store"
+	"roost/internal/testkit/clocktest"
+	"roost/internal/testkit/waittest"
 )
 
 // lines is a log buffer that is safe for concurrent use.

@@ -7,11 +7,11 @@ import (
 	"maps"
 	"slices"
 
+	"roost/internal/cluster/messages"
 	"roost/internal/core"
 	"roost/internal/plan/catchup"
 	"roost/internal/plan/control"
-	"roost/internal/plan/place"
-	"roost/internal/plan/wire"
+	"roost/internal/plan/tables/place"
 )
 
 // fetchTables gets the manifest in effect on a peer, with the tables that are not in effect here.

@@ -7,11 +7,11 @@ import (
 	"testing"
 
 	"roost/internal/cluster/gossip"
+	"roost/internal/cluster/messages"
 	"roost/internal/core"
-	"roost/internal/plan/moves"
-	"roost/internal/plan/place"
-	"roost/internal/plan/tablecache"
-	"roost/internal/plan/wire"
+	"roost/internal/plan/tables/moves"
+	"roost/internal/plan/tables/place"
+	"roost/internal/plan/tables/tablecache"
 )
 
 // requester returns a balancer whose requests to the member "b" go to answer.

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"roost/internal/cluster/messages"
 	"roost/internal/core"
-	"roost/internal/plan/wire"
 )
 
 // Topic describes how a feature handles the messages of other balancers. Each function may be nil.

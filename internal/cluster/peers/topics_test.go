@@ -13,7 +13,7 @@ import (
 	"roost/internal/cluster/peers"
 	"roost/internal/cluster/peers/peerstest"
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // weather is a feature that records the calls of its topic.

@@ -14,8 +14,8 @@ import (
 	"roost/internal/cluster/peers/peerstest"
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/machine/clocktest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/clocktest"
+	"roost/internal/testkit/waittest"
 	"roost/internal/traffic/rate"
 )
 

@@ -16,8 +16,8 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/clocktest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/clocktest"
+	"roost/internal/testkit/waittest"
 )
 
 // fixture is a balancer that relays to node n of pool fn.

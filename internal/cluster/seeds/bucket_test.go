@@ -14,7 +14,7 @@ import (
 	"roost/internal/cluster/bucket/buckettest"
 	"roost/internal/cluster/seeds/seedlist"
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 var contend = flag.Duration("contend", 3*time.Second, "how long two balancers write at once")

@@ -20,8 +20,8 @@ import (
 
 	"roost/internal/cluster/gossip"
 	"roost/internal/core"
-	"roost/internal/machine/clocktest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/clocktest"
+	"roost/internal/testkit/waittest"
 )
 
 // member gossips on loopback.

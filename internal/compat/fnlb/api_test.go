@@ -11,8 +11,8 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/machine/budgettest"
-	"roost/internal/machine/clocktest"
+	"roost/internal/testkit/budgettest"
+	"roost/internal/testkit/clocktest"
 )
 
 // doRequest sends one request, and returns the response's status, Content-Type and body.

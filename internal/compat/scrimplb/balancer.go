@@ -17,7 +17,7 @@ import (
 	"roost/internal/config"
 	"roost/internal/core"
 	"roost/internal/machine/atomicfile"
-	"roost/internal/plan/apps"
+	"roost/internal/plan/announcements"
 	"roost/internal/render"
 	"roost/internal/render/deploy"
 )

@@ -17,8 +17,8 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
-	"roost/internal/machine/waittest"
 	"roost/internal/render"
+	"roost/internal/testkit/waittest"
 )
 
 func anyPort(uint16) bool { return true }

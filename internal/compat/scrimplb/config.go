@@ -13,7 +13,7 @@ import (
 
 	"roost/internal/config"
 	"roost/internal/core"
-	"roost/internal/plan/apps"
+	"roost/internal/plan/announcements"
 )
 
 //go:embed nginx.tmpl

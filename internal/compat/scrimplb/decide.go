@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"roost/internal/core"
-	"roost/internal/plan/apps"
+	"roost/internal/plan/announcements"
 )
 
 const (

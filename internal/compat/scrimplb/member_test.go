@@ -14,7 +14,7 @@ import (
 
 	"roost/internal/cluster/bucket/buckettest"
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // listen starts a member on loopback. It retries, because the port that the kernel picks for TCP may be in use for UDP.

@@ -20,11 +20,11 @@ import (
 	"time"
 
 	"roost/internal/cluster/gossip"
+	"roost/internal/cluster/messages"
 	"roost/internal/config"
 	"roost/internal/core"
 	"roost/internal/plan/control"
-	"roost/internal/plan/probe"
-	"roost/internal/plan/wire"
+	"roost/internal/plan/health/probe"
 )
 
 // Options configures an agent: the cluster to join, and the nodes and services to announce.

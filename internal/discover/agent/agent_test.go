@@ -11,11 +11,11 @@ import (
 	"time"
 
 	"roost/internal/cluster/gossip"
+	"roost/internal/cluster/messages"
 	"roost/internal/core"
-	"roost/internal/machine/clocktest"
-	"roost/internal/machine/waittest"
 	"roost/internal/plan/control"
-	"roost/internal/plan/wire"
+	"roost/internal/testkit/clocktest"
+	"roost/internal/testkit/waittest"
 )
 
 // A balancer in the same gossip cluster receives the agent's messages.

@@ -10,9 +10,9 @@ import (
 
 	"roost/internal/config"
 	"roost/internal/core"
-	"roost/internal/plan/apps"
+	"roost/internal/plan/announcements"
 	"roost/internal/plan/control"
-	"roost/internal/plan/probe"
+	"roost/internal/plan/health/probe"
 )
 
 const (

@@ -14,9 +14,9 @@ import (
 
 	"roost/internal/config"
 	"roost/internal/core"
-	"roost/internal/machine/clocktest"
 	"roost/internal/plan/control"
-	"roost/internal/plan/probe"
+	"roost/internal/plan/health/probe"
+	"roost/internal/testkit/clocktest"
 )
 
 // startAnnouncer runs an announcer until the test ends. faults maps an address to the result of its health check: "refuses", "hangs",

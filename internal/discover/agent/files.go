@@ -13,7 +13,7 @@ import (
 	"roost/internal/config"
 	"roost/internal/core"
 	"roost/internal/machine/watch"
-	"roost/internal/plan/apps"
+	"roost/internal/plan/announcements"
 )
 
 // reading is a snapshot of the services defined by flags and files.

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"roost/internal/cluster/gossip"
+	"roost/internal/cluster/messages"
 	"roost/internal/cluster/seeds"
 	"roost/internal/core"
-	"roost/internal/plan/wire"
 )
 
 // join creates the agent's gossip member, which searches for peers once it runs. It returns a nil

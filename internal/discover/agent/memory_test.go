@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/clocktest"
+	"roost/internal/testkit/clocktest"
 )
 
 func TestMemoryIsPublishedOnOnePercentChange(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 	"roost/internal/config"
 	"roost/internal/core"
-	"roost/internal/machine/clocktest"
+	"roost/internal/testkit/clocktest"
 )
 
 func TestUpdateTakesEffectOnlyWhenCommitted(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"roost/internal/discover/nodelist"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // resultLimit is shorter than the periodic refresh of any source, which would hide a missed event.

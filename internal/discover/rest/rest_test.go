@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/clocktest"
+	"roost/internal/testkit/clocktest"
 )
 
 func serve(t *testing.T, h http.HandlerFunc) *Client {

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/seedtest"
+	"roost/internal/testkit/seedtest"
 )
 
 func TestPasswordIsParsedAsTyped(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"roost/internal/machine/budgettest"
+	"roost/internal/testkit/budgettest"
 )
 
 func ap(s string) netip.AddrPort { return netip.MustParseAddrPort(s) }

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/clocktest"
+	"roost/internal/testkit/clocktest"
 )
 
 // containerAddr is in a network of every machine.

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/budgettest"
-	"roost/internal/machine/clocktest"
+	"roost/internal/testkit/budgettest"
+	"roost/internal/testkit/clocktest"
 )
 
 type queryFunc = func(ctx context.Context, host string, strict bool) ([]netip.Addr, error)

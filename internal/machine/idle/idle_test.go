@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/clocktest"
+	"roost/internal/testkit/clocktest"
 )
 
 // runs returns the times, in seconds, at which a task with an interval of 1 s runs during 41 s. The

@@ -25,7 +25,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/format/pki"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 var serials atomic.Int64

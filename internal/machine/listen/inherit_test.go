@@ -14,7 +14,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 
 	"golang.org/x/sys/unix"
 )

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // port returns the port of a listener.

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 func TestAChangedCertificateIsServedAtOnce(t *testing.T) {

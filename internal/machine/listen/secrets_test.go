@@ -20,7 +20,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
-	"roost/internal/machine/budgettest"
+	"roost/internal/testkit/budgettest"
 )
 
 // tlsFiles holds the TLS files of one listener.

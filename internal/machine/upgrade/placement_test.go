@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // tableOf returns a table with a node for each letter. The letters also serve as its digest and encoding.

@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // limit is the timeout for waiting on a process.

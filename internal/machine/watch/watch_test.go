@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // never is a poll interval that leaves a test to rely on notifications.

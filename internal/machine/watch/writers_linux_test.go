@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 func TestFileIsHalfWrittenUntilItIsClosed(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/plan/catchup"
-	"roost/internal/plan/intent"
+	"roost/internal/plan/edits/intent"
 )
 
 // A table names nodes, but their addresses travel in edits and lists, which may arrive later or be

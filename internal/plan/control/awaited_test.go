@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/plan/intent"
+	"roost/internal/plan/edits/intent"
 )
 
 func fromPods(p *core.Pool) { p.Sources = []core.NodeSource{{Scheme: "kubernetes", Name: "app"}} }

@@ -6,7 +6,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/plan/tablecache"
+	"roost/internal/plan/tables/tablecache"
 )
 
 // thousandNodes returns a settled world with one pool of a thousand nodes.

@@ -8,7 +8,7 @@ import (
 	"roost/internal/core/mono"
 	"roost/internal/plan/catchup"
 	"roost/internal/plan/loads"
-	"roost/internal/plan/moves"
+	"roost/internal/plan/tables/moves"
 )
 
 // Event is an input to World.Step. It is one of the types below.

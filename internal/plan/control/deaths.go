@@ -9,7 +9,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/plan/outage"
+	"roost/internal/plan/health/outage"
 )
 
 // A node failure moves the node's keys in these steps:

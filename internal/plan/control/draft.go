@@ -7,12 +7,12 @@ import (
 	"slices"
 
 	"roost/internal/core"
-	"roost/internal/core/choices"
+	"roost/internal/core/keymemory"
 	"roost/internal/core/mono"
-	"roost/internal/plan/intent"
-	"roost/internal/plan/moves"
-	"roost/internal/plan/place"
-	"roost/internal/plan/preview"
+	"roost/internal/plan/edits/intent"
+	"roost/internal/plan/tables/moves"
+	"roost/internal/plan/tables/place"
+	"roost/internal/plan/tables/preview"
 )
 
 // Try applies a change to a copy of its pool. Only the copying runs in the loop; the table is built

@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
-	"roost/internal/plan/intent"
+	"roost/internal/plan/edits/intent"
 	"roost/internal/traffic/pick"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/plan/intent"
+	"roost/internal/plan/edits/intent"
 )
 
 // drainEnds holds the deadlines of the current drains on the monotonic clock. A hold gives its deadline

@@ -8,7 +8,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/plan/moves"
+	"roost/internal/plan/tables/moves"
 )
 
 // Groups is the message in which a balancer reports its long connections to its peers.

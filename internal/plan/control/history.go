@@ -8,7 +8,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/plan/catchup"
-	"roost/internal/plan/moves"
+	"roost/internal/plan/tables/moves"
 )
 
 // A new process cannot observe sleeping groups or the original nodes of displaced groups. It gets

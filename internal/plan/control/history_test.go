@@ -7,7 +7,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/plan/catchup"
-	"roost/internal/plan/moves"
+	"roost/internal/plan/tables/moves"
 )
 
 // historyWithADrain returns the history of a balancer that has moved sleeping groups from node a to b.

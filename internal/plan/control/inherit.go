@@ -7,7 +7,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/plan/health"
-	"roost/internal/plan/outage"
+	"roost/internal/plan/health/outage"
 )
 
 // A new process sends traffic to nodes that it has not checked yet, so that it can serve at once. In an upgrade, it

@@ -4,7 +4,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
-	"roost/internal/machine/clocktest"
+	"roost/internal/testkit/clocktest"
 )
 
 // result returns the value of a query, or else its error.

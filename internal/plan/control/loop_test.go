@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/clocktest"
 	"roost/internal/plan/loads"
+	"roost/internal/testkit/clocktest"
 )
 
 // twoNodes returns a configuration with the nodes a and b, and the given digest.

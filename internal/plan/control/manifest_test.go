@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/plan/place"
+	"roost/internal/plan/tables/place"
 )
 
 // After a partition, the winning side's table may lack a node that was added here.

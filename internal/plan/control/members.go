@@ -9,7 +9,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/plan/moves"
+	"roost/internal/plan/tables/moves"
 )
 
 // State is the message in which a balancer reports its own state to its peers.

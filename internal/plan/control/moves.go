@@ -9,9 +9,9 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/plan/moves"
-	"roost/internal/plan/outage"
-	"roost/internal/plan/place"
+	"roost/internal/plan/health/outage"
+	"roost/internal/plan/tables/moves"
+	"roost/internal/plan/tables/place"
 )
 
 // This file moves groups of long connections. The table alone determines where a group belongs, and

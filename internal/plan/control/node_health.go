@@ -4,7 +4,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/plan/health"
-	"roost/internal/plan/outage"
+	"roost/internal/plan/health/outage"
 )
 
 // nodeHealth is all that this balancer knows about a node's health. Any file may read its fields, but only the methods

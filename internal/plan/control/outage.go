@@ -8,7 +8,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/plan/outage"
+	"roost/internal/plan/health/outage"
 )
 
 // This file applies the verdicts of package outage. outage_evidence.go collects their input.

@@ -7,7 +7,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/plan/health"
-	"roost/internal/plan/outage"
+	"roost/internal/plan/health/outage"
 )
 
 // witnesses is the number of other nodes that are checked at once when a node falls silent.

@@ -5,8 +5,8 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/plan/outage"
-	"roost/internal/plan/outlier"
+	"roost/internal/plan/health/outage"
+	"roost/internal/plan/health/outlier"
 )
 
 // judgeOutliers compares the responses of a pool's nodes, and updates their shares.

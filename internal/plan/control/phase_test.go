@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/plan/intent"
+	"roost/internal/plan/edits/intent"
 )
 
 // deployment is a balancer whose pool begins with the unchecked nodes x and y.

@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/core/choices"
+	"roost/internal/core/keymemory"
 	"roost/internal/core/mono"
-	"roost/internal/plan/outage"
-	"roost/internal/plan/outlier"
-	"roost/internal/plan/rollout"
+	"roost/internal/plan/health/outage"
+	"roost/internal/plan/health/outlier"
+	"roost/internal/plan/tables/rollout"
 )
 
 // pool holds the control state of one pool.

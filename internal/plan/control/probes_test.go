@@ -15,10 +15,10 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
 	"roost/internal/plan/control"
-	"roost/internal/plan/probe"
+	"roost/internal/plan/health/probe"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // lines is a log whose lines can be waited for.

@@ -9,8 +9,8 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/machine/clocktest"
 	"roost/internal/machine/idle"
+	"roost/internal/testkit/clocktest"
 )
 
 // idleRig runs a loop that can stop ticking, and waits until it has.

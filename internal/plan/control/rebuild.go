@@ -10,8 +10,8 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/plan/intent"
-	"roost/internal/plan/replica"
+	"roost/internal/plan/edits/intent"
+	"roost/internal/plan/edits/replica"
 )
 
 // applyConfig applies a configuration and its accompanying listings atomically. Edits and other

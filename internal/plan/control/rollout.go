@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/core/choices"
+	"roost/internal/core/keymemory"
 	"roost/internal/core/mono"
-	"roost/internal/plan/place"
+	"roost/internal/plan/tables/place"
 )
 
 // settledAfter is the age of a pool from which other balancers may be serving it.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/core/choices"
+	"roost/internal/core/keymemory"
 )
 
 func TestPreviewsDuringARolloutMatchTheResult(t *testing.T) {

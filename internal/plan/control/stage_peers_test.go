@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
-	"roost/internal/plan/place"
+	"roost/internal/plan/tables/place"
 )
 
 // This file plays the peers of a stage.

@@ -15,7 +15,7 @@ import (
 	"roost/internal/core/mono"
 	"roost/internal/machine/idle"
 	"roost/internal/plan/catchup"
-	"roost/internal/plan/preview"
+	"roost/internal/plan/tables/preview"
 )
 
 // stage runs one balancer in virtual time, and records its output. Unlike in a testCluster, the test plays the

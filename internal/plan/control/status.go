@@ -6,7 +6,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/plan/intent"
+	"roost/internal/plan/edits/intent"
 )
 
 // Facts holds the parts of the status that are not live counters. It is immutable and may be shared

@@ -10,7 +10,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/plan/place"
+	"roost/internal/plan/tables/place"
 )
 
 // plan is the table that this balancer has built for a pool, together with its input.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/plan/place"
+	"roost/internal/plan/tables/place"
 )
 
 func TestChangeIsInForceOnlyOnceTheLeadersTableHasIt(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/keyload"
 	"roost/internal/core/mono"
-	"roost/internal/plan/intent"
+	"roost/internal/plan/edits/intent"
 )
 
 var update = flag.Bool("update", false, "rewrite the transcripts; review the diff afterwards")

@@ -8,11 +8,11 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
+	"roost/internal/plan/edits/intent"
 	"roost/internal/plan/health"
-	"roost/internal/plan/intent"
+	"roost/internal/plan/health/outlier"
 	"roost/internal/plan/loads"
-	"roost/internal/plan/moves"
-	"roost/internal/plan/outlier"
+	"roost/internal/plan/tables/moves"
 )
 
 const (

@@ -12,8 +12,8 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/machine/budgettest"
-	"roost/internal/plan/intent"
+	"roost/internal/plan/edits/intent"
+	"roost/internal/testkit/budgettest"
 )
 
 // history runs a world under random events, and checks it against a naive model.

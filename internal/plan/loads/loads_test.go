@@ -7,12 +7,12 @@ import (
 	"testing"
 	"time"
 
+	"roost/internal/cluster/messages"
 	"roost/internal/core"
 	"roost/internal/core/keyload"
 	"roost/internal/core/mono"
-	"roost/internal/machine/budgettest"
 	"roost/internal/plan/loads"
-	"roost/internal/plan/wire"
+	"roost/internal/testkit/budgettest"
 )
 
 // balancer is a Tracker with its pools.

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
 	"roost/internal/render"
+	"roost/internal/testkit/waittest"
 )
 
 // fixture is a target that the test drives step by step.

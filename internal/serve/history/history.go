@@ -11,7 +11,7 @@ import (
 
 	"roost/internal/machine/atomicfile"
 	"roost/internal/machine/idle"
-	"roost/internal/plan/moves"
+	"roost/internal/plan/tables/moves"
 )
 
 const (

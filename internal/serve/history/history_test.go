@@ -12,8 +12,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"roost/internal/machine/clocktest"
-	"roost/internal/plan/moves"
+	"roost/internal/plan/tables/moves"
+	"roost/internal/testkit/clocktest"
 )
 
 func TestSaveFollowsTheCurrentHistories(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/clocktest"
 	"roost/internal/store"
+	"roost/internal/testkit/clocktest"
 )
 
 // replyDelay is how long a lateReplies store holds back a result.

@@ -5,7 +5,7 @@ import (
 	"io"
 
 	"roost/internal/core"
-	"roost/internal/plan/tablecache"
+	"roost/internal/plan/tables/tablecache"
 	"roost/internal/store"
 )
 

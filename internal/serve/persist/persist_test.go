@@ -13,12 +13,12 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/clocktest"
 	"roost/internal/plan/control"
-	"roost/internal/plan/place"
-	"roost/internal/plan/tablecache"
+	"roost/internal/plan/tables/place"
+	"roost/internal/plan/tables/tablecache"
 	"roost/internal/store"
 	"roost/internal/store/mirror"
+	"roost/internal/testkit/clocktest"
 )
 
 // faulty is a store whose writes fail with an injected error.

@@ -4,7 +4,7 @@ import (
 	"os/exec"
 	"testing"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 
 	"golang.org/x/sys/unix"
 )

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/budgettest"
-	"roost/internal/machine/clocktest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/budgettest"
+	"roost/internal/testkit/clocktest"
+	"roost/internal/testkit/waittest"
 
 	"golang.org/x/sys/unix"
 )

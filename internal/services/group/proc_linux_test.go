@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 
 	"golang.org/x/sys/unix"
 )

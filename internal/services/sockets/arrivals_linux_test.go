@@ -10,8 +10,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 func (p *program) watchArrivals() *Arrivals {

@@ -19,8 +19,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
 	"roost/internal/services/supervisor/protocol"
+	"roost/internal/testkit/porttest"
 )
 
 // engine stands in for the balancer. It serves HTTP on the sockets of one address.

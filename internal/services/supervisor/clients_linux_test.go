@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
 	"roost/internal/services/launch"
 	"roost/internal/services/supervisor/protocol"
+	"roost/internal/testkit/waittest"
 )
 
 // pythonServer returns a server that responds with the client's address. listeners is a Python expression that calls listen.

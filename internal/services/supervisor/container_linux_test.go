@@ -24,11 +24,11 @@ import (
 	"golang.org/x/sys/unix"
 
 	"roost/internal/core"
-	"roost/internal/machine/budgettest"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
 	"roost/internal/services/launch"
 	"roost/internal/services/supervisor/protocol"
+	"roost/internal/testkit/budgettest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // libraries returns the directories that this binary needs in a container.

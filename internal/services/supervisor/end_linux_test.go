@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // The application uses its database after SIGTERM, and then keeps running until it is killed.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
 	"roost/internal/services/supervisor/output"
+	"roost/internal/testkit/waittest"
 )
 
 func TestOnlyTheNewestLogsOfRemovedServicesStay(t *testing.T) {

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
 	"roost/internal/services/sockets"
 	"roost/internal/services/supervisor/protocol"
+	"roost/internal/testkit/waittest"
 )
 
 // countsChecks prints a line for each request of /up.

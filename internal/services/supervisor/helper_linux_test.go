@@ -24,8 +24,8 @@ import (
 	"golang.org/x/sys/unix"
 
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
 	"roost/internal/services/supervisor/protocol"
+	"roost/internal/testkit/waittest"
 )
 
 const patience = waittest.HangTimeout

@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
 	"roost/internal/services/sockets"
 	"roost/internal/services/supervisor/protocol"
+	"roost/internal/testkit/waittest"
 )
 
 var ramps = flag.Int("ramps", 2, "how often the load of TestInstancesFollowTheLoad goes up and down")

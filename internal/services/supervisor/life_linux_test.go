@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
 	"roost/internal/services/supervisor/protocol"
+	"roost/internal/testkit/waittest"
 )
 
 // processes returns the PIDs of a service that has the environment from marked.

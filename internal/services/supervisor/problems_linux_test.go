@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
 	"roost/internal/services/supervisor/protocol"
+	"roost/internal/testkit/porttest"
 )
 
 // The service's problem names the cause and, where possible, the fix.

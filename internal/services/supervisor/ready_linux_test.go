@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
+	"roost/internal/testkit/waittest"
 )
 
 // untilWritten waits until the output of "shop" contains text n times.

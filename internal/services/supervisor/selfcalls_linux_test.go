@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"roost/internal/core"
-	"roost/internal/machine/porttest"
 	"roost/internal/services/supervisor/protocol"
+	"roost/internal/testkit/porttest"
 )
 
 func TestProgramsSharingAPortNumberReachThemselves(t *testing.T) {

@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"roost/internal/machine/porttest"
+	"roost/internal/testkit/porttest"
 )
 
 // Standby starts a hot standby of a PostgreSQL server. The standby has all of the primary's data

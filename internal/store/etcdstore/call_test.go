@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/clocktest"
+	"roost/internal/testkit/clocktest"
 )
 
 func TestCallRetriesDuringElection(t *testing.T) {

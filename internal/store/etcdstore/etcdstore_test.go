@@ -14,10 +14,10 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
 	"roost/internal/store"
 	"roost/internal/store/etcdtest"
 	"roost/internal/store/storetest"
+	"roost/internal/testkit/waittest"
 )
 
 // tryOpen is like Open, with timeouts that only guard against a hang.

@@ -15,10 +15,10 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
-	"roost/internal/machine/clocktest"
-	"roost/internal/machine/waittest"
 	"roost/internal/store"
 	"roost/internal/store/etcdtest"
+	"roost/internal/testkit/clocktest"
+	"roost/internal/testkit/waittest"
 )
 
 // awaitLoad waits until the store can be read again, and returns its edits.

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/waittest"
 	"roost/internal/store/etcdtest"
+	"roost/internal/testkit/waittest"
 )
 
 func TestTokenFromBeforeARestoreIsReplaced(t *testing.T) {

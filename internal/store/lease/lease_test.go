@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/clocktest"
 	"roost/internal/store"
+	"roost/internal/testkit/clocktest"
 )
 
 // flaky is a store that injects failures and counts its calls.

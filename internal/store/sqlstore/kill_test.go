@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/seedtest"
+	"roost/internal/testkit/seedtest"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
 	"roost/internal/store"
+	"roost/internal/testkit/waittest"
 )
 
 // Lease durations: long outlasts any test, and brief is short enough to wait for.

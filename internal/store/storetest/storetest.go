@@ -19,8 +19,8 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/machine/seedtest"
 	"roost/internal/store"
+	"roost/internal/testkit/seedtest"
 )
 
 // Run runs the conformance tests. open must return a new store on each call; Run closes the stores.

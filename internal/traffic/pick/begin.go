@@ -4,7 +4,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/keyload"
 	"roost/internal/core/mono"
-	"roost/internal/traffic/retry"
+	"roost/internal/traffic/pick/retry"
 )
 
 // Request holds the state of a request from one attempt to the next. The zero value is ready for the first.

@@ -2,7 +2,7 @@ package pick
 
 import (
 	"roost/internal/core"
-	"roost/internal/core/choices"
+	"roost/internal/core/keymemory"
 )
 
 // A conversation stays on the node of its last turn, which has its history cached, until it has been unused for the

@@ -4,7 +4,7 @@ import (
 	"math"
 
 	"roost/internal/core"
-	"roost/internal/core/choices"
+	"roost/internal/core/keymemory"
 	"roost/internal/core/mono"
 )
 

@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/core/choices"
 	"roost/internal/core/keyload"
-	"roost/internal/machine/budgettest"
+	"roost/internal/core/keymemory"
+	"roost/internal/testkit/budgettest"
 	"roost/internal/traffic/pick"
 )
 

@@ -6,7 +6,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/keyload"
 	"roost/internal/core/mono"
-	"roost/internal/traffic/retry"
+	"roost/internal/traffic/pick/retry"
 )
 
 // Backoff is how long this balancer avoids a node after a failed connect. It only has to last until

@@ -9,7 +9,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/machine/budgettest"
+	"roost/internal/testkit/budgettest"
 	"roost/internal/traffic/pick"
 )
 

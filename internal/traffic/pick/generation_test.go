@@ -6,8 +6,8 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/traffic/admit"
 	"roost/internal/traffic/pick"
+	"roost/internal/traffic/pick/admit"
 )
 
 // conversations is like remembering, for a pool that keeps conversations and has a hard limit.

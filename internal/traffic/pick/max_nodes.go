@@ -4,7 +4,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/keyload"
 	"roost/internal/core/mono"
-	"roost/internal/traffic/retry"
+	"roost/internal/traffic/pick/retry"
 )
 
 // In a cache with max_nodes, a key uses only the nodes of its [NodeSet]. cache.go defines the terms. The first step that

@@ -6,8 +6,8 @@ import (
 	"testing"
 
 	"roost/internal/core"
-	"roost/internal/machine/budgettest"
-	"roost/internal/plan/place"
+	"roost/internal/plan/tables/place"
+	"roost/internal/testkit/budgettest"
 	"roost/internal/traffic/pick"
 )
 

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/traffic/admit"
 	"roost/internal/traffic/pick"
+	"roost/internal/traffic/pick/admit"
 )
 
 // setState puts a node into each of the named states.

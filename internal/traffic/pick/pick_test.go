@@ -12,7 +12,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/keyload"
 	"roost/internal/core/mono"
-	"roost/internal/plan/place"
+	"roost/internal/plan/tables/place"
 	"roost/internal/traffic/pick"
 )
 

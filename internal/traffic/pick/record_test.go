@@ -5,8 +5,8 @@ import (
 	"testing"
 
 	"roost/internal/core"
-	"roost/internal/core/choices"
 	"roost/internal/core/keyload"
+	"roost/internal/core/keymemory"
 	"roost/internal/traffic/pick"
 )
 

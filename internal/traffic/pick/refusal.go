@@ -5,7 +5,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/traffic/retry"
+	"roost/internal/traffic/pick/retry"
 )
 
 // A node that refuses requests at once has none in flight, so it would look the least busy. Its

@@ -2,7 +2,7 @@ package pick
 
 import (
 	"roost/internal/core"
-	"roost/internal/core/choices"
+	"roost/internal/core/keymemory"
 	"roost/internal/core/mono"
 )
 

@@ -10,11 +10,11 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/core/choices"
+	"roost/internal/core/keymemory"
 	"roost/internal/core/mono"
-	"roost/internal/machine/budgettest"
+	"roost/internal/testkit/budgettest"
 	"roost/internal/traffic/pick"
-	"roost/internal/traffic/sticky"
+	"roost/internal/traffic/pick/sticky"
 )
 
 // sessionPool returns an idle pool of sessions on a lone balancer, and its memory.

@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/core/choices"
+	"roost/internal/core/keymemory"
 	"roost/internal/core/mono"
-	"roost/internal/plan/place"
+	"roost/internal/plan/tables/place"
 	"roost/internal/traffic/pick"
 )
 

@@ -7,7 +7,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
-	"roost/internal/plan/place"
+	"roost/internal/plan/tables/place"
 )
 
 // sized returns the size of a test's input: short with -short, and otherwise full.

@@ -5,10 +5,10 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/core/choices"
+	"roost/internal/core/keymemory"
 	"roost/internal/core/mono"
 	"roost/internal/traffic/pick"
-	"roost/internal/traffic/sticky"
+	"roost/internal/traffic/pick/sticky"
 )
 
 func hashed(p *core.PoolView, k *core.Key) *core.Key {

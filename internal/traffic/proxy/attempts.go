@@ -8,8 +8,8 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/format/proxyproto"
-	"roost/internal/traffic/h1"
 	"roost/internal/traffic/pick"
+	"roost/internal/traffic/protocol/h1"
 	"roost/internal/traffic/route"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/traffic/forwardauth"
+	"roost/internal/traffic/auth/forwardauth"
 	"roost/internal/traffic/route"
 )
 

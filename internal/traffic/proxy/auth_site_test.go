@@ -13,7 +13,7 @@ import (
 	"roost/internal/config"
 	"roost/internal/core"
 	"roost/internal/plan/control"
-	"roost/internal/traffic/h1"
+	"roost/internal/traffic/protocol/h1"
 	"roost/internal/traffic/proxy"
 )
 

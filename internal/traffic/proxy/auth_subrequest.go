@@ -7,8 +7,8 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/traffic/forwardauth"
-	"roost/internal/traffic/h1"
+	"roost/internal/traffic/auth/forwardauth"
+	"roost/internal/traffic/protocol/h1"
 	"roost/internal/traffic/route"
 )
 

@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/traffic/h1"
+	"roost/internal/traffic/protocol/h1"
 )
 
 func TestSubrequestLeavesTheClientsRequestUnchanged(t *testing.T) {

@@ -3,7 +3,7 @@ package proxy
 import (
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/traffic/h1"
+	"roost/internal/traffic/protocol/h1"
 	"roost/internal/traffic/route"
 )
 

@@ -3,7 +3,7 @@ package proxy
 import (
 	"strings"
 
-	"roost/internal/traffic/h1"
+	"roost/internal/traffic/protocol/h1"
 )
 
 // answerChallenge returns the reply to an ACME authority that validates a name (RFC 8555, 8.3).

@@ -1,6 +1,6 @@
 package proxy
 
-import "roost/internal/traffic/h1"
+import "roost/internal/traffic/protocol/h1"
 
 // Codes returns all reason codes that appear in local replies and in Record.Reason. A test checks
 // that the list is complete, so a metric labelled by code has bounded cardinality.

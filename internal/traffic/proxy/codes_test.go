@@ -13,7 +13,7 @@ import (
 func TestCodesListsEveryReplyCode(t *testing.T) {
 	codes := Codes()
 	found := 0
-	for _, dir := range []string{".", "../reactor"} {
+	for _, dir := range []string{".", "../engine"} {
 		files, err := filepath.Glob(filepath.Join(dir, "*.go"))
 		if err != nil || len(files) == 0 {
 			t.Fatalf("Glob found no Go files in %s (error %v)", dir, err)

@@ -4,7 +4,7 @@ import (
 	"bytes"
 
 	"roost/internal/traffic/compress"
-	"roost/internal/traffic/h1"
+	"roost/internal/traffic/protocol/h1"
 )
 
 // compresses reports whether compression is on for the request's route. It is off for the responses of

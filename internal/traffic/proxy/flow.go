@@ -4,8 +4,8 @@ import (
 	"errors"
 
 	"roost/internal/core"
-	"roost/internal/traffic/h1"
-	"roost/internal/traffic/redirect"
+	"roost/internal/traffic/protocol/h1"
+	"roost/internal/traffic/protocol/redirect"
 )
 
 // Flow forwards a body. It decodes the incoming framing and writes the outgoing framing. Framing is

@@ -3,7 +3,7 @@ package proxy
 import (
 	"strings"
 
-	"roost/internal/traffic/h1"
+	"roost/internal/traffic/protocol/h1"
 )
 
 // fnBusyDelay is the value of Retry-After with which an Fn server refuses a call.

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"roost/internal/core"
-	"roost/internal/traffic/h1"
+	"roost/internal/traffic/protocol/h1"
 	"roost/internal/traffic/route"
 )
 

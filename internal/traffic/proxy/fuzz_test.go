@@ -8,7 +8,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
-	"roost/internal/traffic/h1"
+	"roost/internal/traffic/protocol/h1"
 )
 
 // FuzzRequest checks that an accepted head is forwarded with the same meaning and without hop-by-hop fields, and that a

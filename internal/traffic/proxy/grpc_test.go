@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/traffic/h1"
+	"roost/internal/traffic/protocol/h1"
 )
 
 func TestGRPCTimeout(t *testing.T) {

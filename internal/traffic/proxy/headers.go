@@ -4,7 +4,7 @@ import (
 	"encoding/binary"
 
 	"roost/internal/core"
-	"roost/internal/traffic/h1"
+	"roost/internal/traffic/protocol/h1"
 	"roost/internal/traffic/route"
 )
 

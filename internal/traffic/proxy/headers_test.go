@@ -7,9 +7,9 @@ import (
 	"testing"
 
 	"roost/internal/core"
-	"roost/internal/machine/budgettest"
-	"roost/internal/traffic/h1"
+	"roost/internal/testkit/budgettest"
 	"roost/internal/traffic/pick"
+	"roost/internal/traffic/protocol/h1"
 	"roost/internal/traffic/route"
 )
 

@@ -6,9 +6,9 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/traffic/likeness"
+	"roost/internal/traffic/pick/sticky"
 	"roost/internal/traffic/route"
-	"roost/internal/traffic/sticky"
+	"roost/internal/traffic/route/keyhint"
 )
 
 const (

@@ -6,11 +6,11 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/core/choices"
+	"roost/internal/core/keymemory"
 	"roost/internal/core/mono"
-	"roost/internal/traffic/h1"
+	"roost/internal/traffic/pick/sticky"
+	"roost/internal/traffic/protocol/h1"
 	"roost/internal/traffic/route"
-	"roost/internal/traffic/sticky"
 )
 
 // A pool of sessions learns a key from the response that issues it, before the client receives the

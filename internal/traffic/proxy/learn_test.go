@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/core/choices"
-	"roost/internal/machine/budgettest"
-	"roost/internal/traffic/h1"
+	"roost/internal/core/keymemory"
+	"roost/internal/testkit/budgettest"
 	"roost/internal/traffic/pick"
+	"roost/internal/traffic/protocol/h1"
 )
 
 // issue describes an exchange whose response has the ID "new".

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/traffic/h1"
+	"roost/internal/traffic/protocol/h1"
 )
 
 // Nodes may report their load in a response, either in ORCA's endpoint-load-metrics (Open Request

@@ -12,8 +12,8 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/machine/budgettest"
-	"roost/internal/traffic/h1"
+	"roost/internal/testkit/budgettest"
+	"roost/internal/traffic/protocol/h1"
 )
 
 // world is the test fixture: a snapshot with one route and one node, and an exchange that uses it.

@@ -9,8 +9,8 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/machine/budgettest"
-	"roost/internal/traffic/h1"
+	"roost/internal/testkit/budgettest"
+	"roost/internal/traffic/protocol/h1"
 	"roost/internal/traffic/rate"
 )
 

@@ -3,7 +3,7 @@ package proxy
 import (
 	"strconv"
 
-	"roost/internal/traffic/h1"
+	"roost/internal/traffic/protocol/h1"
 	"roost/internal/traffic/route"
 )
 

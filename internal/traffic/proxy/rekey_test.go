@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
-	"roost/internal/machine/budgettest"
+	"roost/internal/testkit/budgettest"
 )
 
 func TestSetKeyKeepsTheValueAndTheRecord(t *testing.T) {

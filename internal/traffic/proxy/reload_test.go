@@ -8,7 +8,7 @@ import (
 	"weak"
 
 	"roost/internal/core"
-	"roost/internal/traffic/h1"
+	"roost/internal/traffic/protocol/h1"
 )
 
 // next returns a later snapshot in which the pool has another index, and a table with another hash key. A new node comes

@@ -5,7 +5,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/traffic/compress"
-	"roost/internal/traffic/h1"
+	"roost/internal/traffic/protocol/h1"
 	"roost/internal/traffic/route"
 )
 

@@ -10,11 +10,11 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/traffic/admit"
 	"roost/internal/traffic/compress"
-	"roost/internal/traffic/h1"
 	"roost/internal/traffic/pick"
-	"roost/internal/traffic/retry"
+	"roost/internal/traffic/pick/admit"
+	"roost/internal/traffic/pick/retry"
+	"roost/internal/traffic/protocol/h1"
 	"roost/internal/traffic/route"
 )
 

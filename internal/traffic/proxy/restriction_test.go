@@ -12,7 +12,7 @@ import (
 	"unsafe"
 
 	"roost/internal/core"
-	"roost/internal/machine/budgettest"
+	"roost/internal/testkit/budgettest"
 	"roost/internal/traffic/rate"
 	"roost/internal/traffic/route"
 )

@@ -6,8 +6,8 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/traffic/h1"
 	"roost/internal/traffic/pick"
+	"roost/internal/traffic/protocol/h1"
 )
 
 // A route with send_to: all makes one attempt at each node in turn. To the engine, these look like

@@ -5,7 +5,7 @@ import (
 	"unsafe"
 
 	"roost/internal/core"
-	"roost/internal/traffic/h1"
+	"roost/internal/traffic/protocol/h1"
 )
 
 // newSiteWithKey is like newSite, for a key of one part.

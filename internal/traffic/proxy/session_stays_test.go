@@ -9,7 +9,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/traffic/pick"
-	"roost/internal/traffic/sticky"
+	"roost/internal/traffic/pick/sticky"
 )
 
 func TestSessionLeavesANodeInGraceOnlyIfItCannotConnect(t *testing.T) {

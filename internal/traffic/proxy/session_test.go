@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/core/choices"
+	"roost/internal/core/keymemory"
 	"roost/internal/core/mono"
-	"roost/internal/plan/place"
-	"roost/internal/traffic/h1"
+	"roost/internal/plan/tables/place"
+	"roost/internal/traffic/protocol/h1"
 )
 
 const sessionIdle = 30 * time.Minute

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/core/choices"
+	"roost/internal/core/keymemory"
+	"roost/internal/traffic/pick/sticky"
 	"roost/internal/traffic/route"
-	"roost/internal/traffic/sticky"
 )
 
 // useSharedCookie handles a cookie of Roost's that is also the key of another pool. A new value would

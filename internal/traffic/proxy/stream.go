@@ -3,8 +3,8 @@ package proxy
 import (
 	"strings"
 
-	"roost/internal/traffic/h1"
-	"roost/internal/traffic/redirect"
+	"roost/internal/traffic/protocol/h1"
+	"roost/internal/traffic/protocol/redirect"
 )
 
 // FollowStream makes ResBody track message boundaries if the response is a kind of stream that may

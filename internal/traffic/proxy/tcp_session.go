@@ -4,8 +4,8 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/traffic/pick"
+	"roost/internal/traffic/protocol/sniff"
 	"roost/internal/traffic/route"
-	"roost/internal/traffic/sniff"
 )
 
 // TCPSession handles a TCP listener's connection until it is connected to a node. An engine may

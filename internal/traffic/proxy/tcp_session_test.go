@@ -11,7 +11,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/format/proxyproto"
-	"roost/internal/machine/budgettest"
+	"roost/internal/testkit/budgettest"
 	"roost/internal/traffic/route"
 )
 

@@ -6,7 +6,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/traffic/h1"
+	"roost/internal/traffic/protocol/h1"
 )
 
 // Trace flags of W3C Trace Context, level 2. Other flags are not forwarded.

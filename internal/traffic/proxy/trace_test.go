@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"roost/internal/core"
-	"roost/internal/machine/budgettest"
-	"roost/internal/traffic/h1"
+	"roost/internal/testkit/budgettest"
+	"roost/internal/traffic/protocol/h1"
 )
 
 const (

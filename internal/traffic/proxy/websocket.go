@@ -9,9 +9,9 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/traffic/h1"
+	"roost/internal/traffic/protocol/h1"
+	"roost/internal/traffic/protocol/wsframe"
 	"roost/internal/traffic/route"
-	"roost/internal/traffic/wsframe"
 )
 
 // A WebSocket client sends its first message only after the upgrade. If the key is in that message,

@@ -1,8 +1,8 @@
 package proxy
 
 import (
-	"roost/internal/traffic/mqtt"
-	"roost/internal/traffic/wsframe"
+	"roost/internal/traffic/protocol/mqtt"
+	"roost/internal/traffic/protocol/wsframe"
 )
 
 // frameReader extracts a client's first non-empty message from its frames.

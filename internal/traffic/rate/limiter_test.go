@@ -14,7 +14,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/machine/budgettest"
+	"roost/internal/testkit/budgettest"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 	"math/bits"
 	"sync/atomic"
 
-	"roost/internal/traffic/queue"
+	"roost/internal/traffic/mpsc"
 )
 
 const (

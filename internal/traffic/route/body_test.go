@@ -12,7 +12,7 @@ import (
 	"unicode/utf8"
 
 	"roost/internal/core"
-	"roost/internal/machine/budgettest"
+	"roost/internal/testkit/budgettest"
 )
 
 func bodyRoute(t testing.TB, keys ...string) *core.Route {

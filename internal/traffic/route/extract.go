@@ -9,8 +9,8 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/format/proxyproto"
-	"roost/internal/traffic/jwt"
-	"roost/internal/traffic/sticky"
+	"roost/internal/traffic/auth/jwt"
+	"roost/internal/traffic/pick/sticky"
 )
 
 // ExtractValue returns the value of the first of rt.Keys that yields one, before any lookup, and that

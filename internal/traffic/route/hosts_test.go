@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 
 	"roost/internal/core"
-	"roost/internal/machine/budgettest"
+	"roost/internal/testkit/budgettest"
 )
 
 // For any routes, the index must find the same route and captures as a linear search.

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"roost/internal/core"
-	"roost/internal/traffic/mqtt"
+	"roost/internal/traffic/protocol/mqtt"
 )
 
 // Values of KeyOp.Index for the fields of an MQTT CONNECT.

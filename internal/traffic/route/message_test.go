@@ -8,7 +8,7 @@ import (
 	"unicode/utf8"
 
 	"roost/internal/core"
-	"roost/internal/machine/budgettest"
+	"roost/internal/testkit/budgettest"
 )
 
 const connect5 = "\x10\x26\x00\x04MQTT\x05\x86\x00\x3c\x09\x26\x00\x03org\x00\x01o\x00\x02id\x00\x00\x01w\x00\x00\x00\x06Acme/7"

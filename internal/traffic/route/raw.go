@@ -7,7 +7,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/format/proxyproto"
-	"roost/internal/traffic/mqtt"
+	"roost/internal/traffic/protocol/mqtt"
 )
 
 // maxDelimiter limits the length of a delimiter. Typical ones are line endings, zeros or spaces.

@@ -4,7 +4,7 @@ import (
 	"strings"
 
 	"roost/internal/core"
-	"roost/internal/traffic/sticky"
+	"roost/internal/traffic/pick/sticky"
 )
 
 // SpareCookie returns the value of the spare for the route's StickyCookie, or "", and the index of that cookie's key.

@@ -12,18 +12,18 @@ import (
 	"sync/atomic"
 	"time"
 
+	"roost/internal/cluster/keysync"
 	"roost/internal/cluster/peers"
-	"roost/internal/cluster/remember"
 	"roost/internal/config"
 	"roost/internal/core"
-	"roost/internal/core/choices"
+	"roost/internal/core/keymemory"
 	"roost/internal/core/mono"
 	"roost/internal/machine/upgrade"
 	"roost/internal/plan/catchup"
 	"roost/internal/plan/control"
 	"roost/internal/plan/loads"
-	"roost/internal/plan/moves"
-	"roost/internal/traffic/reactor"
+	"roost/internal/plan/tables/moves"
+	"roost/internal/traffic/engine"
 )
 
 // gossipDelay is the time of a message between balancers. None is lost.

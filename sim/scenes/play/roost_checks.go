@@ -7,7 +7,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/plan/control"
-	"roost/internal/plan/probe"
+	"roost/internal/plan/health/probe"
 )
 
 // roostCheck runs the health checks of one node, at the times that package probe decides.

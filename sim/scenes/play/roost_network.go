@@ -7,7 +7,7 @@ import (
 	"syscall"
 	"time"
 
-	"roost/internal/traffic/kernel"
+	"roost/internal/traffic/engine/kernel"
 )
 
 // network is the kernel of one Roost balancer. Descriptor 0 is its listener.

@@ -12,9 +12,9 @@ import (
 	"roost/internal/cluster/gossip"
 	"roost/internal/cluster/peers"
 	"roost/internal/core"
-	"roost/internal/machine/waittest"
 	"roost/internal/plan/control"
-	"roost/internal/plan/tablecache"
+	"roost/internal/plan/tables/tablecache"
+	"roost/internal/testkit/waittest"
 )
 
 const keySize = 32

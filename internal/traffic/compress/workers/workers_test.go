@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/machine/clocktest"
-	"roost/internal/traffic/buffer"
+	"roost/internal/testkit/clocktest"
 	"roost/internal/traffic/compress"
+	"roost/internal/traffic/engine/buffer"
 )
 
 func TestIdleWorkerReleasesItsEncoder(t *testing.T) {

@@ -1,0 +1,52 @@
+package choices
+
+import (
+	"roost/internal/core"
+	"roost/internal/core/keymemory/keytable"
+	"roost/internal/core/mono"
+)
+
+// A balancer asks its peers about an unknown session before it chooses a node. It chooses by load only
+// if all have responded, and none has asked about the same key. Any later question finds the choice.
+// If two balancers ask each other, both go by the table, as releases up to 0.5.0 always do.
+
+// PlacesByLoad reports whether an unknown session, whose choice is c, may take the least loaded node.
+func (m Memory) PlacesByLoad(c Choice, setting core.NewKeys, now mono.Time) bool {
+	allowed := setting == core.NewKeysByLoad || (setting == core.NewKeysAuto && m.table.Shared.Load())
+	return allowed && c.Free && now >= m.table.PlacesFrom
+}
+
+// Propose proposes a node for an unknown session, or with NoNode that it goes by the table. It returns
+// the first proposal for that key, which all its requests must follow.
+func (m Memory) Propose(k core.KeyHash, ref core.NodeRef) core.NodeRef {
+	tag := choicetable.NoTag
+	if ref != core.NoNode {
+		tag = m.node(ref).Tag
+	}
+	switch first := m.table.Propose(uint64(k), tag); first {
+	case tag:
+		return ref
+	case choicetable.NoTag:
+		return core.NoNode
+	default:
+		return m.findNode(choicetable.Node{Tag: first})
+	}
+}
+
+// Reveal is like Select, for the question of another balancer or process that has requests with the
+// keys. Those that are unknown here will go by the table.
+func (m Memory) Reveal(keys []core.KeyHash, now mono.Time) Batch {
+	for _, k := range keys {
+		if m.Get(k, now).Found {
+			continue
+		}
+		if ref := m.Propose(k, core.NoNode); ref != core.NoNode {
+			m.Put(k, ref, 0, now) // the thread that has proposed it is about to do the same
+		}
+	}
+	return m.Select(keys, now)
+}
+
+// Withdraw takes back the placement of a new session whose node has responded with 404, because another
+// node may yet issue that key.
+func (m Memory) Withdraw(k core.KeyHash, now mono.Time) { m.table.Withdraw(uint64(k), m.life, now) }

@@ -1,0 +1,61 @@
+package reactor
+
+import (
+	"net/netip"
+	"syscall"
+
+	"roost/internal/core"
+	"roost/internal/traffic/engine/kernel"
+)
+
+// The number of connections from one local address to one node port is limited by the number of
+// local ports. A pool may therefore have several source addresses (PoolSettings.Source).
+
+func sourcesOf(settings *core.PoolSettings) []netip.Addr {
+	if settings.Source == nil {
+		return nil
+	}
+	return *settings.Source
+}
+
+// dialFromAny dials from a random source address, and moves on to the next whenever an address is
+// out of ports.
+func (l *loop) dialFromAny(to *kernel.Target, sources []netip.Addr) (fd int32, errno syscall.Errno) {
+	if len(sources) == 0 {
+		return l.kernel.Dial(to)
+	}
+	first := l.random() >> 1
+	for i := range uint64(len(sources)) {
+		to.From = sourceFor(to.Addr.Addr(), sources, first+i)
+		if fd, errno = l.kernel.Dial(to); !outOfPorts(errno) {
+			break
+		}
+	}
+	return fd, errno
+}
+
+// sourceFor returns the nth source address in the same family as to, wrapping around. If there is
+// none, it returns the zero Addr, which leaves the choice to the kernel.
+func sourceFor(to netip.Addr, sources []netip.Addr, n uint64) netip.Addr {
+	var fitting uint64
+	for _, from := range sources {
+		if from.BitLen() == to.BitLen() {
+			fitting++
+		}
+	}
+	for _, from := range sources {
+		if from.BitLen() == to.BitLen() {
+			if n %= fitting; n == 0 {
+				return from
+			}
+			n--
+		}
+	}
+	return netip.Addr{}
+}
+
+// outOfPorts reports whether errno means that no local port is free. It is also true for a source
+// address that this machine does not have.
+func outOfPorts(errno syscall.Errno) bool {
+	return errno == syscall.EADDRNOTAVAIL || errno == syscall.EADDRINUSE
+}

@@ -1,0 +1,124 @@
+package reactor
+
+import (
+	"bytes"
+	"time"
+
+	"roost/internal/traffic/protocol/h1"
+)
+
+// A node may accept a request first, and read its body afterwards. The exchange ends with the response, so the node
+// would get only the start of the body. A short success therefore waits until the upload ends, or until the
+// ordinary timeout for a body expires: the listener's if the client pauses, and the pool's if the node does. An upload of
+// unknown length may never end, so its response waits only for the pool's head timeout.
+//
+// The upload does not simply outlast the response, because many clients stop sending once they have a response.
+
+// earlyResponse is the state of a response head that has arrived during the upload.
+type earlyResponse uint8
+
+const (
+	noEarlyResponse earlyResponse = iota
+	responseHeld
+	responseDue // the wait is over, and readResponse has yet to run
+	responseResumed
+)
+
+// maxRedirectHold is how long a redirect waits. Most lead to a login, so the upload is in vain.
+const maxRedirectHold = 250 * time.Millisecond
+
+// holdResponse begins the wait if the parsed response head needs it, and reports whether it did. input begins with that head.
+func (l *loop) holdResponse(ex *exchange, input []byte) bool {
+	node := ex.node
+	u := &ex.upload
+	isUploading := ex.sendingRequest() && !ex.InSubrequest() && !ex.withholdsBody()
+	if !isUploading || u.early != noEarlyResponse || node.isStream() || !isReceipt(&ex.res, input[ex.res.Size:]) {
+		return false
+	}
+	u.early = responseHeld
+	l.saveInput(node, input)
+	switch timeout := ex.Settings().HeadTimeout; {
+	case ex.res.Status >= 300:
+		ex.headDeadline = l.now.Add(maxRedirectHold)
+	case timeout > 0 && ex.req.Chunked:
+		ex.headDeadline = l.now.Add(timeout)
+	default:
+		ex.headDeadline = never
+	}
+	l.limitUnsent(node)
+	l.extendHold(ex)
+	return true
+}
+
+// withholdsBody reports whether the client still waits for a 100 (Continue).
+func (ex *exchange) withholdsBody() bool { return ex.AwaitsContinue() && ex.ReqBody.Bytes == 0 }
+
+// extendHold is called whenever the upload has advanced while its response waits.
+func (l *loop) extendHold(ex *exchange) {
+	if ex.upload.sent || l.now >= ex.headDeadline {
+		l.endHold(ex)
+	}
+	l.armHold(ex, ex.Settings().BodyTimeout)
+}
+
+// armHold calls holdTimeout after d, or at the end of the whole wait. A d of 0 sets no limit.
+func (l *loop) armHold(ex *exchange, d time.Duration) {
+	if left := ex.headDeadline.Sub(l.now); left > 0 && ex.headDeadline != never && (d == 0 || left < d) {
+		d = left
+	}
+	l.arm(ex.node, d)
+}
+
+// holdTimeout ends the wait, unless the node still reads or has nothing to read. A socket becomes writable only after
+// it has sent much.
+func (l *loop) holdTimeout(ex *exchange) {
+	timeout := ex.Settings().BodyTimeout
+	_, left := l.stillDelivers(ex.node, timeout)
+	switch {
+	case !ex.node.holdsResponse() || l.now >= ex.headDeadline:
+		l.endHold(ex)
+	case !ex.node.writeBlocked(): // uploadTimeout limits the client's pause
+		l.armHold(ex, timeout)
+	case left > 0:
+		l.armHold(ex, left)
+	default:
+		l.endHold(ex)
+	}
+}
+
+// maxReceipt is the longest declared body of a response that waits. It fits a receive buffer that has started small.
+const maxReceipt = 8 << 10
+
+// isReceipt reports whether a response is a success or redirect that can wait unread. body holds the bytes after the head.
+// A longer response would stay in the node's send buffer, and be lost if the node closed with the upload unread.
+func isReceipt(h *h1.Head, body []byte) bool {
+	switch {
+	case h.Status < 200 || h.Status >= 400:
+		return false
+	case h.Status == 307 || h.Status == 308: // the client is to send the body elsewhere
+		return false
+	case h.Chunked:
+		return bytes.HasSuffix(body, []byte("0\r\n\r\n"))
+	}
+	return h.Status == 204 || (0 <= h.Length && h.Length <= maxReceipt)
+}
+
+// endHold lets a held response continue.
+func (l *loop) endHold(ex *exchange) {
+	if ex.upload.early == responseHeld {
+		ex.upload.early = responseDue
+		l.limitUnsent(ex.node)
+	}
+	l.requeue(ex.node)
+}
+
+// resumeResponse handles the head that has waited, and reports whether the attempt continues.
+func (l *loop) resumeResponse(ex *exchange) bool {
+	ex.upload.early = responseResumed
+	return l.readResponseHead(ex, l.input(ex.node), 0)
+}
+
+// holdsResponse reports whether c is a node's connection whose response waits for the upload.
+func (c *conn) holdsResponse() bool {
+	return c.toNode && c.exchange != nil && c.exchange.upload.early == responseHeld
+}

@@ -1,0 +1,92 @@
+package retry_test
+
+import (
+	"strings"
+	"testing"
+
+	"roost/internal/core"
+	"roost/internal/traffic/pick/retry"
+)
+
+func TestWhichRequestsWaitForAnOutageToEnd(t *testing.T) {
+	for _, c := range []struct {
+		queue, tries, attempts   int
+		fallback                 core.PoolID
+		kind                     core.RequestKind
+		recentlyUp, waits, rests bool
+	}{
+		{queue: 1, tries: 1, recentlyUp: true, waits: true},
+		{queue: 0, tries: 2, recentlyUp: true},
+		{queue: 1, tries: 2, recentlyUp: true, fallback: "spare"},
+		{queue: 1, tries: 1, recentlyUp: true, attempts: 1},
+		{queue: 1, tries: 2, recentlyUp: true, attempts: 3, waits: true},
+		{queue: 1, tries: 2, recentlyUp: true, attempts: 4, waits: true, rests: true},
+		{queue: 1, tries: 2, attempts: 4},
+		{queue: 1, tries: 2, kind: core.Generation, waits: true},
+		{queue: 1, tries: 1, kind: core.Generation},
+	} {
+		p := &core.PoolView{RecentlyUp: c.recentlyUp, Settings: core.PoolSettings{QueueLen: c.queue, MaxTries: c.tries, Fallback: c.fallback}}
+		var h retry.History
+		for ref := range c.attempts {
+			h.Add(core.NodeRef(ref), nil)
+		}
+		if waits, rests := h.WaitsForOutage(p, c.kind), h.MustRest(p, c.kind); waits != c.waits || rests != c.rests {
+			t.Errorf("%+v: WaitsForOutage = %t, MustRest = %t", c, waits, rests)
+		}
+	}
+}
+
+func TestWhichRefusalsAreDueToAnOutage(t *testing.T) {
+	for _, c := range []struct {
+		refusal        core.Refusal
+		attempts       string
+		active         int
+		minority, want bool
+	}{
+		{refusal: core.RefusedEmpty, want: true},
+		{refusal: core.RefusedFull, attempts: "refused"},
+		{refusal: core.RefusedTried, attempts: "refused tls", active: 1, want: true},
+		{refusal: core.RefusedTried, attempts: "drop", want: true},
+		{refusal: core.RefusedTried, attempts: "drop", active: 1},
+		{refusal: core.RefusedTried, attempts: "tls"},
+		{refusal: core.RefusedOwner, want: true},
+		{refusal: core.RefusedOwner, minority: true},
+		{refusal: core.RefusedOwner, attempts: "refused", want: true},
+		{refusal: core.RefusedOwner, attempts: "refused", active: 1},
+		{refusal: core.RefusedOwner, attempts: "tls"},
+	} {
+		r := newRequest(t, "")
+		for i, outcome := range strings.Fields(c.attempts) {
+			r.attempt(core.NodeRef(i), outcome)
+		}
+		if got := r.IsOutage(&core.PoolView{ActiveNodes: c.active, Minority: c.minority}, c.refusal); got != c.want {
+			t.Errorf("%+v: IsOutage = %t", c, got)
+		}
+	}
+}
+
+func TestOnlyAnUnhealthyNodeThatRefusesAGenerationIsLoading(t *testing.T) {
+	for name, change := range map[string]func(*retry.Facts){
+		"loading":         func(*retry.Facts) {},
+		"healthy":         func(f *retry.Facts) { f.Attempt.Why = core.WhyHome },
+		"query":           func(f *retry.Facts) { f.Kind = core.Query },
+		"500":             func(f *retry.Facts) { f.Outcome.Status = 500 },
+		"broken":          func(f *retry.Facts) { f.Outcome.Fault = core.FaultProtocol },
+		"past the head":   func(f *retry.Facts) { f.Outcome.Stage = core.StageDone },
+		"early data":      func(f *retry.Facts) { f.Replay.EarlyData = true },
+		"body discarded":  func(f *retry.Facts) { f.Replay.Replayable = false },
+		"no retry on 503": func(f *retry.Facts) { f.Pool.Settings.RetryOn503 = core.RetryNone },
+		"no queue":        func(f *retry.Facts) { f.Pool.Settings.QueueLen = 0 },
+	} {
+		r := newRequest(t, "keeps: conversations")
+		r.Kind = core.Generation
+		r.Attempt = &core.Attempt{Why: core.WhyPanic}
+		r.Outcome = new(outcomes["503"])
+		change(&r.Facts)
+		waits := r.WaitsForLoadingNode(&r.Facts)
+		want := name == "loading"
+		if _, reason := r.Next(&r.Facts); waits != want || (reason == retry.NodeLoading) != want {
+			t.Errorf("%s: WaitsForLoadingNode = %t, and the reason is %d; want a loading node: %t", name, waits, reason, want)
+		}
+	}
+}
