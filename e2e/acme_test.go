@@ -178,7 +178,7 @@ func TestAnnouncedNameGetsACertificateThatItsAgentCannotRead(t *testing.T) {
 	// An agent has the gossip key, so it can send the same request as a balancer.
 	key, _ := base64.StdEncoding.DecodeString(readText(t, m.key))
 	sealer, _ := renewal.NewSealer(key, "roost")
-	request, _ := wire.EncodeTopicQuestion("certificates", sealer.Seal(&renewal.Message{Want: map[string]renewal.Version{"shop.apps.test": {}}}, renewal.Nonce{}, nil))
+	request, _ := messages.EncodeTopicQuestion("certificates", sealer.Seal(&renewal.Message{Want: map[string]renewal.Version{"shop.apps.test": {}}}, renewal.Nonce{}, nil))
 	agent := joinAsAgent(t, m)
 	waittest.Until(t, func() string {
 		if response, err := agent.Call(t.Context(), "lb1", request); err != nil || len(response) > 0 {

@@ -46,7 +46,7 @@ func TestAnnouncementsReachNginxAndHAProxyAndBreakNeither(t *testing.T) {
 					a.Key, a.Weight = one("", "none", "header:x-a", "cookie:a.b", "query:a", "{path[1]}-"), 1+rnd.Uint32N(core.MaxWeight)
 					message.Services = append(message.Services, a)
 				}
-				if err := stranger.PublishTopic(wire.Encode(message)); err != nil {
+				if err := stranger.PublishTopic(messages.Encode(message)); err != nil {
 					t.Fatal(err)
 				}
 				f.serves(t, last.Domains[0], "shop")

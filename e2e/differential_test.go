@@ -68,24 +68,24 @@ http {
 // subject is a proxy under test, with its own node and its interpretation of each case.
 type subject struct {
 	name, addr string
-	node       *differ.Node
-	made       map[*differ.Case]differ.Transcript
+	node       *difftest.Node
+	made       map[*difftest.Case]difftest.Transcript
 }
 
 func newSubject(t *testing.T, name string, open func(t *testing.T, node string) (addr string)) *subject {
-	n, err := differ.Listen()
+	n, err := difftest.Listen()
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(n.Close)
-	return &subject{name, open(t, n.Addr), n, map[*differ.Case]differ.Transcript{}}
+	return &subject{name, open(t, n.Addr), n, map[*difftest.Case]difftest.Transcript{}}
 }
 
 // run sends a case, and retries after a 502. The node closes its connections between cases, and a proxy may reuse one before it
 // notices. A request that the proxy cannot retry then gets a spurious 502.
-func (s *subject) run(c *differ.Case) (m differ.Transcript, err error) {
+func (s *subject) run(c *difftest.Case) (m difftest.Transcript, err error) {
 	for range 4 {
-		if m, err = differ.Run(s.addr, s.node, c); err != nil || !strings.Contains(m.Exact(), "client \"HTTP/1.1 502 ") {
+		if m, err = difftest.Run(s.addr, s.node, c); err != nil || !strings.Contains(m.Exact(), "client \"HTTP/1.1 502 ") {
 			break
 		}
 	}
@@ -134,8 +134,8 @@ func TestRoostParsesMessagesLikeHAProxyAndNginx(t *testing.T) {
 	if err != nil || len(files) == 0 {
 		t.Fatalf("found no corpus files in testdata/differential (error %v)", err)
 	}
-	var cases []*differ.Case
-	in := map[*differ.Case]string{}
+	var cases []*difftest.Case
+	in := map[*difftest.Case]string{}
 	texts := map[string]string{}
 	for _, f := range files {
 		text, err := os.ReadFile(f)
@@ -143,7 +143,7 @@ func TestRoostParsesMessagesLikeHAProxyAndNginx(t *testing.T) {
 			t.Fatal(err)
 		}
 		texts[f] = string(text)
-		some, err := differ.Corpus(string(text))
+		some, err := difftest.Corpus(string(text))
 		if err != nil {
 			t.Fatalf("parse corpus %s: %v", f, err)
 		}
@@ -207,7 +207,7 @@ func TestRoostParsesMessagesLikeHAProxyAndNginx(t *testing.T) {
 	}
 	if *update {
 		for f, text := range texts {
-			if err := os.WriteFile(f, []byte(differ.Rewrite(text, want[f])), 0o644); err != nil {
+			if err := os.WriteFile(f, []byte(difftest.Rewrite(text, want[f])), 0o644); err != nil {
 				t.Error(err)
 			}
 		}
@@ -217,9 +217,9 @@ func TestRoostParsesMessagesLikeHAProxyAndNginx(t *testing.T) {
 
 // cutEverywhere splits each request in two at every offset, which must not change the result. It also truncates requests and
 // responses at every offset, which must cause no protocol violation.
-func cutEverywhere(t *testing.T, cases []*differ.Case, s *subject) {
-	ways := map[string]func(*differ.Case, int) (*differ.Case, bool){
-		"in two": (*differ.Case).Cut, "short": (*differ.Case).Short, "answer short": (*differ.Case).Broken}
+func cutEverywhere(t *testing.T, cases []*difftest.Case, s *subject) {
+	ways := map[string]func(*difftest.Case, int) (*difftest.Case, bool){
+		"in two": (*difftest.Case).Cut, "short": (*difftest.Case).Short, "answer short": (*difftest.Case).Broken}
 	for _, c := range cases {
 		for way, cut := range ways {
 			for i := 1; c.Splits; i++ {

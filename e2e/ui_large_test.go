@@ -28,13 +28,13 @@ import (
 type largePool struct {
 	snapshot   atomic.Pointer[core.Snapshot]
 	served     atomic.Uint64
-	tracker    *warm.Tracker
+	tracker    *hitrate.Tracker
 	input      place.Input
 	url, token string
 }
 
 func startLargePool(t *testing.T, nodes int) *largePool {
-	l := &largePool{tracker: warm.New(), input: place.Input{Pool: "web", Hash: place.HashFor("test"), Policy: core.Policy{Homes: 3, WalkFloor: 4}}}
+	l := &largePool{tracker: hitrate.New(), input: place.Input{Pool: "web", Hash: place.HashFor("test"), Policy: core.Policy{Homes: 3, WalkFloor: 4}}}
 	for i := range nodes {
 		id := fmt.Sprintf("node-%04d", i)
 		l.input.Nodes = append(l.input.Nodes, core.Node{ID: core.NodeID(id), Addr: id + ":80", Weight: core.WeightOne})

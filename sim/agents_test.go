@@ -93,7 +93,7 @@ func serveAnnounced(t *testing.T, b *balancer) {
 	b.step(control.Configured{Config: cfg})
 	base := config.NewBase(cfg)
 	var pending []core.Announcer
-	var served apps.Outcome
+	var served announcements.Outcome
 	b.announced = func(all []core.Announcer) { pending = all }
 	b.every(tickEvery, tickEvery/10, func() {
 		if pending != nil {

@@ -3,7 +3,7 @@
 // jump, and backups are restored.
 //
 // Production code makes all decisions: control.World.Step, the stores' logic for leases and
-// publications, and packages pick and census. Gossip, connections, the database, health checks and
+// publications, and packages pick and conncount. Gossip, connections, the database, health checks and
 // devices are models.
 //
 // The simulator lives in the test files: run_test.go performs one run, and sim_test.go has the

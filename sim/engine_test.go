@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	searchEvery = 200 * time.Millisecond // as package reactor does
+	searchEvery = 200 * time.Millisecond // as package engine does
 	countEvery  = 500 * time.Millisecond // as control.Loop does
 )
 
-// engine models how package reactor handles long connections. Packages pick and census make the decisions.
+// engine models how package engine handles long connections. Packages pick and conncount make the decisions.
 type engine struct {
 	*balancer
 	batches  []*batch // in the order of their keys' hashes
@@ -128,7 +128,7 @@ func (e *engine) census() []core.Census {
 	if len(e.counts) > 0 {
 		last = e.counts[0]
 	}
-	counter := census.Begin(e.devicePool().Table, last)
+	counter := conncount.Begin(e.devicePool().Table, last)
 	for _, d := range e.batches {
 		_, urgency := pick.Stray(e.devicePool(), d.group.key.Hash, e.refOf(d))
 		counter.AddNode(d.node.id, d.size)

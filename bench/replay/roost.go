@@ -43,7 +43,7 @@ type member struct {
 	id       core.Incarnation
 	pool     *core.PoolView
 	loads    loads.Tracker
-	choices  choices.Sharer
+	choices  keymemory.Sharer
 	fetching map[*member]bool
 }
 
@@ -72,7 +72,7 @@ func newRoost(p *player, s roostSettings, seed uint64) (*roostCluster, error) {
 		}
 		m.pool.Settings.QueueLen = maxRequests
 		m.pool.Settings.QueueTimeout = 2 * time.Minute
-		choices.Configure(m.pool.Live, s.remember, p.balancers > 1, 0)
+		keymemory.Configure(m.pool.Live, s.remember, p.balancers > 1, 0)
 		for _, n := range table.Roster {
 			m.pool.Nodes = append(m.pool.Nodes, core.NodeView{ID: n.ID, Live: &core.Live{}})
 		}
@@ -106,7 +106,7 @@ func (c *roostCluster) clock() mono.Time { return mono.Time(c.now * 1e9) }
 // tick simulates packages control and gossip: it sends a member's load reports to its peers.
 func (c *roostCluster) tick(from *member) {
 	for _, report := range from.loads.Tick(c.clock(), len(c.members) > 1) {
-		received, err := wire.DecodeLoads(wire.EncodeLoads(report))
+		received, err := messages.DecodeLoads(messages.EncodeLoads(report))
 		if err != nil {
 			panic(err)
 		}
@@ -130,7 +130,7 @@ func (c *roostCluster) startSharing() {
 			ids = append(ids, o.id)
 		}
 		m.choices.SetPeers(ids)
-		c.every(float64(i+1)/float64(len(c.members)), choices.Interval.Seconds(), func() { c.share(m, others) })
+		c.every(float64(i+1)/float64(len(c.members)), keymemory.Interval.Seconds(), func() { c.share(m, others) })
 	}
 }
 

@@ -32,7 +32,7 @@ type Sources struct {
 	Gossip      func() core.GossipStats  // nil for a standalone balancer
 	Abuses      func() map[string]uint64 // HTTP/2 connections closed for client abuse, by reason
 	Compression func() core.CompressionStats
-	CameHome    func(core.PoolID) warm.Counts
+	CameHome    func(core.PoolID) hitrate.Counts
 	// Latencies calls its argument with the recent latencies of each node, in seconds.
 	Latencies func(func(pool core.PoolID, node core.NodeID, p50, p99 float64))
 	// Relays returns the number of connections currently relayed for peers, and the totals relayed

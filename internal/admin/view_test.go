@@ -39,7 +39,7 @@ func TestAffinityHitsAreInMetrics(t *testing.T) {
 	s.Status = func() core.Status {
 		return core.Status{Pools: []core.PoolStatus{{ID: "fn", CameHome: &core.CameHome{Share: 0.5}}}}
 	}
-	s.CameHome = func(core.PoolID) warm.Counts { return warm.Counts{Home: 9, Busy: 1, Gone: 2, Moved: 3} }
+	s.CameHome = func(core.PoolID) hitrate.Counts { return hitrate.Counts{Home: 9, Busy: 1, Gone: 2, Moved: 3} }
 	text := exposition(t, NewMetrics(s))
 	for series, want := range map[string]float64{`came_home_ratio{pool="fn"}`: 0.5, `came_home_total{pool="fn"}`: 9,
 		`cold_requests_total{pool="fn",reason="busy"}`: 1, `cold_requests_total{pool="fn",reason="gone"}`: 2, `cold_requests_total{pool="fn",reason="moved"}`: 3} {

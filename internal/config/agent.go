@@ -106,9 +106,9 @@ func AgentState() string {
 func (d *decoder) agentServices(documents ...value) (all []AgentService, _ Diagnostics) {
 	for _, v := range documents {
 		v.kind = "services by name, as in shop: { domains: shop.example.com, port: 3000 }"
-		d.eachEntry(v, "NAME", apps.MaxServices, func(key, v value) {
+		d.eachEntry(v, "NAME", announcements.MaxServices, func(key, v value) {
 			// The agent itself reports that there are too many services.
-			if len(all) > apps.MaxServices || !d.isName(key, key.n.Value) {
+			if len(all) > announcements.MaxServices || !d.isName(key, key.n.Value) {
 				return
 			}
 			v.kind = "a block of settings below the name of a service, as in shop: { domains: shop.example.com, port: 3000 }"
@@ -148,7 +148,7 @@ func (d *decoder) agentService(v value) (s AgentService) {
 	}
 	d.section(v, append(settings,
 		setting{name: "domains", kind: "host or *.host, or a list", read: func(v value) {
-			d.eachDomain(v, apps.MaxDomains, false, func(_ value, domain string) { s.Domains = append(s.Domains, domain) })
+			d.eachDomain(v, announcements.MaxDomains, false, func(_ value, domain string) { s.Domains = append(s.Domains, domain) })
 		}},
 		protocol,
 		setting{name: "key", kind: "a key, such as cookie:session", read: func(v value) { s.Key, _ = d.text(v) }}.storeIn(&key),

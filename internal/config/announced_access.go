@@ -82,7 +82,7 @@ func (f *configDraft) withSampleServices(cfg *core.Config) *core.Config {
 	for _, r := range f.announced {
 		for _, protocol := range []string{"http", "tcp"} {
 			domain := strings.Replace(r.conf.Domains[0], "*", "sample", 1)
-			app := apps.Application{Name: core.ServiceID(fmt.Sprint("announced-sample-", len(x.pools))), Domains: []string{domain}, Protocol: protocol}
+			app := announcements.Application{Name: core.ServiceID(fmt.Sprint("announced-sample-", len(x.pools))), Domains: []string{domain}, Protocol: protocol}
 			if c := (checker{x}); r.conf.Restricts() && c.Reach(domain, protocol) == "" && c.Add(app) == "" {
 				x.routes[len(x.routes)-1].Name = r.at.path
 			}

@@ -12,7 +12,7 @@ import (
 	"roost/internal/traffic/route"
 )
 
-func (f *configDraft) checkAuth(d *decoder, order *shadow.Order) {
+func (f *configDraft) checkAuth(d *decoder, order *unreachable.Order) {
 	all := f.routesAndRules()
 	if !slices.ContainsFunc(all, func(r *routeDraft) bool { return r.rt.Auth != nil }) {
 		return
@@ -94,7 +94,7 @@ func (d *decoder) checkOpenRewrites(f *configDraft) {
 
 // checkLoginPages warns if the pages of a forward auth service need a login themselves, so that browsers
 // are redirected in a loop.
-func (d *decoder) checkLoginPages(f *configDraft, order *shadow.Order) {
+func (d *decoder) checkLoginPages(f *configDraft, order *unreachable.Order) {
 	open := map[core.PoolID]bool{}
 	guardsOthers := map[core.PoolID]bool{}
 	for _, r := range f.routes {
@@ -132,7 +132,7 @@ func loginPrefix(path string) string {
 	return ""
 }
 
-func takesCallback(order *shadow.Order, rt *core.Route, prefix string) bool {
+func takesCallback(order *unreachable.Order, rt *core.Route, prefix string) bool {
 	callback := core.Match{Hosts: rt.Match.Hosts}
 	return route.AddPattern(&callback, prefix+"callback") == nil && order.First(&callback) == rt
 }

@@ -15,7 +15,7 @@ const maxSiblingHosts = 16
 
 // checkOtherHosts warns about routes that restrict a path for some hosts, if another host reaches that
 // path in the same pool. It is not an error, because the nodes may serve each host differently.
-func (f *configDraft) checkOtherHosts(d *decoder, order *shadow.Order) {
+func (f *configDraft) checkOtherHosts(d *decoder, order *unreachable.Order) {
 	for i, r := range f.routes {
 		hosts := r.rt.Match.Hosts
 		if !route.Restricts(&r.rt) || len(hosts) == 0 || !restrictsSomePaths(r) {
@@ -69,7 +69,7 @@ func bypasses(open, r *routeDraft) bool {
 // firstRoute returns the first accepted route, from the index from on, that shares a listener with route i
 // and would match all its requests if they were for host. An empty host stands for one that no route names.
 // accept may depend only on a route's orderKind.
-func (f *configDraft) firstRoute(order *shadow.Order, from, i int, host string, accept func(j int) bool) *routeDraft {
+func (f *configDraft) firstRoute(order *unreachable.Order, from, i int, host string, accept func(j int) bool) *routeDraft {
 	first := len(f.routes)
 	listeners := f.routes[i].onListeners
 	for _, host := range slices.Compact([]string{host, ""}) {

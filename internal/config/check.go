@@ -381,7 +381,7 @@ func (f *configDraft) checkOrder(d *decoder) {
 		routes[i] = &r.rt
 		kinds[i] = cached(&numbers, orderKind{r.onListeners, r.rt.NamesListener, r.answer != ""}, func(orderKind) int { return i })
 	}
-	order := shadow.NewOrder(routes, kinds)
+	order := unreachable.NewOrder(routes, kinds)
 	f.checkOtherHosts(d, order)
 	f.checkAuth(d, order)
 	var redirecting listenerSet

@@ -23,7 +23,7 @@ const maxKeyText = 256
 // temporarily broken file cannot block announcements.
 type Base struct {
 	cfg   *core.Config
-	rules *apps.Rules
+	rules *announcements.Rules
 	pools map[core.PoolID]bool
 	// fallbacks holds the names of the trailing catch-all routes. Announced routes go before these
 	// and after all others.
@@ -33,13 +33,13 @@ type Base struct {
 
 type baseListener struct {
 	*core.Listener
-	first int           // number of routes that precede the announced ones
-	order *shadow.Order // order of those routes, followed by a catch-all route
+	first int                // number of routes that precede the announced ones
+	order *unreachable.Order // order of those routes, followed by a catch-all route
 }
 
 // NewBase indexes a configuration, which must not be modified afterwards.
 func NewBase(cfg *core.Config) *Base {
-	b := &Base{cfg: cfg, rules: apps.NewRules(cfg), pools: map[core.PoolID]bool{}, fallbacks: map[string]bool{}, listeners: map[string]baseListener{}}
+	b := &Base{cfg: cfg, rules: announcements.NewRules(cfg), pools: map[core.PoolID]bool{}, fallbacks: map[string]bool{}, listeners: map[string]baseListener{}}
 	if len(cfg.Announced) == 0 {
 		return b
 	}
@@ -55,7 +55,7 @@ func NewBase(cfg *core.Config) *Base {
 	for i := range cfg.Listeners {
 		l := &cfg.Listeners[i]
 		first := slices.DeleteFunc(slices.Clone(l.Routes), func(r *core.Route) bool { return b.fallbacks[r.Name] })
-		b.listeners[l.Name] = baseListener{l, len(first), shadow.NewOrder(append(first, &core.Route{Match: core.Match{Paths: []core.Pattern{{Text: "/*", Segments: []core.Segment{{Capture: -1, Rest: true}}}}}}), nil)}
+		b.listeners[l.Name] = baseListener{l, len(first), unreachable.NewOrder(append(first, &core.Route{Match: core.Match{Paths: []core.Pattern{{Text: "/*", Segments: []core.Segment{{Capture: -1, Rest: true}}}}}}), nil)}
 	}
 	return b
 }
@@ -73,7 +73,7 @@ func matchesAll(m *core.Match) bool {
 
 // Extended is a configuration with announced services.
 type Extended struct {
-	apps.Outcome
+	announcements.Outcome
 	base   *Base
 	want   map[string][]string // header fields that routes need, by listener name
 	routes []announcedRoute
@@ -100,7 +100,7 @@ func (b *Base) Extend(all []core.Announcer) *Extended {
 	for name, l := range b.listeners {
 		x.want[name] = l.FieldNames
 	}
-	x.Outcome = apps.Decide(b.rules, checker{x}, all)
+	x.Outcome = announcements.Decide(b.rules, checker{x}, all)
 	slices.SortFunc(x.pools, func(a, b announcedPool) int { return cmp.Compare(a.ID, b.ID) })
 	slices.SortStableFunc(x.routes, func(a, b announcedRoute) int {
 		return cmp.Or(cmp.Compare(b.rank, a.rank), cmp.Compare(a.PoolID, b.PoolID))
@@ -122,7 +122,7 @@ func (b *Base) Extend(all []core.Announcer) *Extended {
 	return x
 }
 
-// checker implements the checks that apps.Decide needs.
+// checker implements the checks that announcements.Decide needs.
 type checker struct{ *Extended }
 
 func (c checker) Check(a *core.Announcement) string {
@@ -146,7 +146,7 @@ func (c checker) Check(a *core.Announcement) string {
 	// with a valid key.
 	for i := 0; a.Key != "" && i < len(a.Domains); i++ {
 		if rule, ok := c.base.rules.Find(a.Domains[i]); ok && len(c.base.takers(rule, a.Protocol)) > 0 {
-			_, why := c.base.routesOf(apps.Application{Name: a.Service, Domains: a.Domains[i : i+1], Protocol: a.Protocol, Key: a.Key})
+			_, why := c.base.routesOf(announcements.Application{Name: a.Service, Domains: a.Domains[i : i+1], Protocol: a.Protocol, Key: a.Key})
 			return why
 		}
 	}
@@ -167,7 +167,7 @@ func (c checker) Reach(domain, protocol string) string {
 	return why
 }
 
-func (c checker) Add(app apps.Application) string {
+func (c checker) Add(app announcements.Application) string {
 	cfg := c.base.cfg
 	rule, _ := c.base.rules.Find(app.Domains[0])
 	pool := cfg.Announced[rule].Pool
@@ -218,7 +218,7 @@ func (b *Base) takers(rule int, protocol string) []string {
 
 // routesOf returns an application's routes: one for each set of domains that have the same rule and
 // are equally specific.
-func (b *Base) routesOf(app apps.Application) (routes []announcedRoute, why string) {
+func (b *Base) routesOf(app announcements.Application) (routes []announcedRoute, why string) {
 	type kind struct{ rule, rank int }
 	var kinds []kind
 	domains := map[kind][]string{}

@@ -68,7 +68,7 @@ func announcers(lines ...string) (all []core.Announcer) {
 		for _, option := range f[3:] {
 			switch name, value, _ := strings.Cut(option, "="); name {
 			case "signed":
-				a.Signature = apps.Sign(&a, "roost", core.Secret(payToken+value))
+				a.Signature = announcements.Sign(&a, "roost", core.Secret(payToken+value))
 			case "at":
 				a.Addr = value
 			case "key":
@@ -271,7 +271,7 @@ func TestASignatureIsNotCheckedAgainForEachDomain(t *testing.T) {
 			}
 		})
 	}
-	if few, many := work(apps.MaxDomains/10), work(apps.MaxDomains); many > 20*few {
+	if few, many := work(announcements.MaxDomains/10), work(announcements.MaxDomains); many > 20*few {
 		t.Errorf("ten times the domains take %v allocations instead of %v, want at most 20 times as many", many, few)
 	}
 }

@@ -29,7 +29,7 @@ type loopFinder struct {
 	byPort   map[string][]int // indexes of listeners, by port or socket path
 	pools    map[core.PoolID]int
 	hopCache map[poolPort][]hop
-	orders   map[int]*shadow.Order // by listener
+	orders   map[int]*unreachable.Order // by listener
 }
 
 // poolPort is the destination of a route.
@@ -91,7 +91,7 @@ func (f *loopFinder) follow(r *core.Route, auth *core.Auth, loops map[nodeRef]*c
 		}
 		seen[listener] = true
 		if _, known := next[listener]; !known {
-			order := cached(&f.orders, listener, func(i int) *shadow.Order { return shadow.NewOrder(f.cfg.Listeners[i].Routes, nil) })
+			order := cached(&f.orders, listener, func(i int) *unreachable.Order { return unreachable.NewOrder(f.cfg.Listeners[i].Routes, nil) })
 			first := order.First(&r.Match)
 			if auth != nil && first != nil && first.Auth == auth { // the same request is sent again
 				first = r

@@ -408,7 +408,7 @@ type PoolLive struct {
 	// Transfer is set while groups are changing their owners.
 	Transfer atomic.Pointer[Transfer]
 	// Choices holds the node of each key. It is nil without PoolSettings.Remember.
-	Choices atomic.Pointer[choicetable.Table]
+	Choices atomic.Pointer[keytable.Table]
 	// DuplicateAt is the last time at which a node issued a key of another node.
 	DuplicateAt mono.Atomic
 	// NextSampleAt paces the samples of requests without a key; see KeylessSample.

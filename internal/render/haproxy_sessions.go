@@ -127,7 +127,7 @@ func (h *haproxy) rememberSessions(pool int) {
 		table = " table " + owner
 	} else {
 		h.stickTables[id] = h.names[pool]
-		h.line("\tstick-table type binary len 20 size 200k expire %s", duration(max(p.Settings.Remember, choices.KeepIdleSessions)))
+		h.line("\tstick-table type binary len 20 size 200k expire %s", duration(max(p.Settings.Remember, keymemory.KeepIdleSessions)))
 	}
 	h.line("\tstick on var(txn.roost_key),sha1%s", table) // a digest has a fixed length, and is no credential
 	for i := range r.Learns {

@@ -42,7 +42,7 @@
 //
 //  1. Package agent announces the service to all members by gossip, and control stores the
 //     announcements of each member.
-//  2. Package announced extends the current configuration: package apps applies the rules and
+//  2. Package announced extends the current configuration: package announcements applies the rules and
 //     resolves conflicts, and package config validates the service and adds its route and pool.
 //  3. The result goes to control, with the service's nodes as listings; see configure.go.
 //

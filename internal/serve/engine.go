@@ -26,11 +26,11 @@ import (
 	"roost/internal/traffic/rate"
 )
 
-// engine bundles the traffic engine with its resources.
-type engine struct {
-	*reactor.Engine
+// dataPath bundles the engine with its resources.
+type dataPath struct {
+	*engine.Engine
 	loops        int
-	sessions     struct{ *remember.Keys } // set with the features, which need the engine
+	sessions     struct{ *keysync.Keys } // set with the features, which need the engine
 	rates        *rate.Limiter
 	memory       *memory.Releaser
 	permits      chan struct{} // semaphore for CPU-heavy work outside the event loops
@@ -72,14 +72,14 @@ func reserveProcs(loops int) (permits chan struct{}) {
 
 // reserveWorkerProcs adds a P for each worker that compresses or hashes passwords. On the spare Ps, a
 // busy worker would delay TLS handshakes and the control plane.
-func (e *engine) reserveWorkerProcs(workers int) {
+func (e *dataPath) reserveWorkerProcs(workers int) {
 	e.workersMu.Lock()
 	defer e.workersMu.Unlock()
 	e.workers += workers
 	runtime.GOMAXPROCS(max(runtime.GOMAXPROCS(0), e.loops+cap(e.permits)+e.workers))
 }
 
-func (b *Balancer) openEngine(keys *warm.Tracker) (err error) {
+func (b *Balancer) openEngine(keys *hitrate.Tracker) (err error) {
 	if b.startConfig.Engine == "std" {
 		b.log.Info("engine: std has no effect; all traffic is handled by event loops")
 	}
@@ -88,7 +88,7 @@ func (b *Balancer) openEngine(keys *warm.Tracker) (err error) {
 	b.engine.usersWatcher = watch.New(b.log)
 	b.engine.passwords = basicauth.New(basicauth.Options{Log: b.log, Workers: max(1, b.engine.loops/4), Starting: b.engine.reserveWorkerProcs, Read: b.engine.usersWatcher.Read})
 	b.engine.memory = memory.NewReleaser(b.activity)
-	b.engine.Engine, err = reactor.New(reactor.Options{Snapshot: &b.snapshot, Record: b.record, Challenge: b.certs.ChallengeResponse, Trace: b.trace, Log: b.log, Loops: b.engine.loops, Permits: b.engine.permits,
+	b.engine.Engine, err = engine.New(engine.Options{Snapshot: &b.snapshot, Record: b.record, Challenge: b.certs.ChallengeResponse, Trace: b.trace, Log: b.log, Loops: b.engine.loops, Permits: b.engine.permits,
 		Active: b.activity.Note, Traffic: b.activity.NoteTraffic, Relay: b.dialThroughPeer, DrainTime: b.o.Drain, Warm: keys, Rates: b.engine.rates, Passwords: b.engine.passwords, Resolver: b.hostNames, Recaller: &b.engine.sessions, Descriptors: headroom.Descriptors(),
 		Memory: memoryLimit(), TotalMemory: cgroup.Memory(os.DirFS("/")), TotalOmitsSockets: cgroup.MemoryOmitsSockets(os.DirFS("/")), MemoryInUse: memory.InUse, StreamMemory: streamMemory(),
 		BodyMemory: bodyMemory(), Freed: b.engine.memory.NoteFreed, ReserveProcs: b.engine.reserveWorkerProcs})

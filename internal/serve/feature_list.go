@@ -13,7 +13,7 @@ import (
 // not run yet, so a feature can still register a topic.
 func (b *Balancer) newFeatures() features {
 	limits := rates.New(rates.Options{Limiter: b.engine.rates, Memory: rateMemory(), Peers: b.peers, Log: b.log})
-	keys := remember.New(remember.Options{Snapshot: &b.snapshot, Peers: b.peers, Older: &b.older, ReachesAll: b.control.ReachesAllBalancers,
+	keys := keysync.New(keysync.Options{Snapshot: &b.snapshot, Peers: b.peers, Older: &b.older, ReachesAll: b.control.ReachesAllBalancers,
 		State: b.startConfig.State, Unsaved: b.unsaved, Log: b.log, Activity: b.activity})
 	b.engine.sessions.Keys = keys
 	b.older.Answer = keys.AnswerProcess
@@ -29,7 +29,7 @@ func (b *Balancer) newFeatures() features {
 			describe: func(s *core.Status) { b.sources.Describe(s.Pools) }},
 		{name: "host names", describe: b.hostNames.Describe},
 		{name: "old drains", run: b.expireDrains},
-		{name: "limit of remembered keys", published: func() { choices.Limit(b.snapshot.Load().Pools, keyBytes) }},
+		{name: "limit of remembered keys", published: func() { keymemory.Limit(b.snapshot.Load().Pools, keyBytes) }},
 		{name: "remembered keys", published: keys.PoolsChanged, start: keys.Start, run: keys.Run, describe: keys.Describe, save: keys.Save,
 			replacing: keys.Replacing, replaced: func() { keys.Replaced(b.successor) }, handedOver: keys.SendToSuccessor},
 		{name: "announced services", describe: b.announced.Describe},

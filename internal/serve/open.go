@@ -185,7 +185,7 @@ func (b *Balancer) openStorage(cfg *core.Config, open openStore, pending *pendin
 
 // join creates the balancer's components and connects them.
 func (b *Balancer) join(origin control.Origin, others peers.Options) error {
-	keys := warm.New()
+	keys := hitrate.New()
 	if err := b.openEngine(keys); err != nil {
 		return err
 	}
@@ -199,7 +199,7 @@ func (b *Balancer) join(origin control.Origin, others peers.Options) error {
 	sources := admin.Sources{Status: b.Status, Connections: b.connections, LogDropped: b.access.dropped, Events: b.events, Reasons: proxy.Codes(),
 		Loops: b.engine.Loops, Abuses: b.engine.Abuses, Compression: b.engine.Compression, Relays: b.relay.Counts, Spans: b.spanCounts,
 		Latencies: func(f func(core.PoolID, core.NodeID, float64, float64)) { b.view.EachLatency(f) },
-		CameHome:  func(pool core.PoolID) warm.Counts { return b.view.Counts(pool) }}
+		CameHome:  func(pool core.PoolID) hitrate.Counts { return b.view.Counts(pool) }}
 	if !b.peers.Alone() {
 		sources.Gossip = b.peers.Stats
 	}

@@ -136,7 +136,7 @@ type Balancer struct {
 	prober      *probe.Prober
 	unsaved     *atomicfile.Backlog
 	hostNames   *hostnames.Resolver // shared by the prober, the engine and the relay
-	engine      engine
+	engine      dataPath
 	tables      *tablecache.Cache
 	storage     persist.Storage
 	storeID     core.StoreID

@@ -265,14 +265,14 @@ func (c *cluster) sweep() {
 
 func (c *cluster) shareChoices() {
 	for _, b := range c.balancers {
-		m, ok := choices.Of(b.pool)
+		m, ok := keymemory.Of(b.pool)
 		if !ok {
 			return
 		}
 		m.SetByTable(false)
 		batch := m.TakeUnsent(c.now)
 		for _, peer := range c.balancers {
-			if to, _ := choices.Of(peer.pool); peer != b {
+			if to, _ := keymemory.Of(peer.pool); peer != b {
 				to.Merge(batch, 0, c.now)
 			}
 		}

@@ -55,10 +55,10 @@ func (f *fleet) encodeAndDecode(from, to *balancer, e control.Event) control.Eve
 	var err error
 	switch m := e.(type) {
 	case control.PeerMessage:
-		topic, body := wire.Encode(m.Body)
+		topic, body := messages.Encode(m.Body)
 		f.topicBytes[from] += len(body)
 		f.largestMessage = max(f.largestMessage, len(body))
-		m.Body, err = wire.Decode(topic, body)
+		m.Body, err = messages.Decode(topic, body)
 		e = m
 	case control.ManifestReceived:
 		var body []byte
@@ -109,7 +109,7 @@ func (f *fleet) eachDevice(balancer int, visit func(core.KeyHash, *core.NodeRef)
 func (f *fleet) count() {
 	f.changed = false
 	for i, b := range f.balancers {
-		counter := census.Begin(b.pool.Table, f.counts[i])
+		counter := conncount.Begin(b.pool.Table, f.counts[i])
 		conns := make([]int, len(b.pool.Nodes))
 		f.eachDevice(i, func(k core.KeyHash, node *core.NodeRef) {
 			owner, urgency := pick.Stray(b.pool, k, *node)

@@ -11,7 +11,7 @@ import (
 	"roost/e2e/releasetest"
 )
 
-// The models are also compiled in earlier releases, whose internal packages differ.
+// The models are also compiled in earlier releases, whose internal packages difftest.
 func TestModelsImportNoInternalPackage(t *testing.T) {
 	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !isModel(path, d) {

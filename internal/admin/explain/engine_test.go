@@ -88,7 +88,7 @@ func startRig(t *testing.T, text string) *rig {
 			passwords.Load([]string{rt.Auth.Users})
 		}
 	}
-	engine, err := reactor.New(reactor.Options{Snapshot: &current, Loops: 1, Rates: limiter, Passwords: passwords, Record: r.record})
+	engine, err := engine.New(engine.Options{Snapshot: &current, Loops: 1, Rates: limiter, Passwords: passwords, Record: r.record})
 	r.check(err)
 	r.live = &explain.Live{Rates: limiter}
 

@@ -20,9 +20,9 @@ func remembered(p *core.PoolView, key *core.Key, now mono.Time) (*api.Remembered
 	if p.Settings.Remember <= 0 || p.Table.Exception(k) != nil {
 		return nil, core.NoNode
 	}
-	c := choices.Choice{Node: core.NoNode, Free: true}
+	c := keymemory.Choice{Node: core.NoNode, Free: true}
 	byTable := false
-	if m, ok := choices.Of(p); ok {
+	if m, ok := keymemory.Of(p); ok {
 		c = m.Get(k, now)
 		byTable = m.ByTable()
 	}

@@ -68,7 +68,7 @@ func findSession(p *core.PoolView, k *core.Key, now mono.Time) (*api.Remembered,
 		id := p.Nodes[i].ID
 		return &api.Remembered{State: "cookie", Node: id, Text: fmt.Sprintf("the cookie names %s", id)}, core.NodeRef(i)
 	}
-	m, remembers := choices.Of(p)
+	m, remembers := keymemory.Of(p)
 	if !remembers {
 		return &api.Remembered{State: "by_table", Text: "no sessions are remembered, so the key goes by the table"}, core.NoNode
 	}

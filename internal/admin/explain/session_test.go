@@ -121,7 +121,7 @@ func TestExplainDoesNotBindASession(t *testing.T) {
 	snap, p := sessionSnapshot(t)
 	key := "00000000" + strings.Repeat("0", 16) + ".0123456789ab" // names no node, so pick binds it at once
 	a, text := explainText(t, snap, api.Request{URL: "/", Fields: []string{"Cookie: lb=" + key}})
-	m, _ := choices.Of(p)
+	m, _ := keymemory.Of(p)
 	if a.Why != "least_busy" || m.Get(p.Table.Hash.Sum([]byte(key)), mono.Now()).Found {
 		t.Errorf("the key was bound, or did not go to the least busy node:\n%s", text)
 	}

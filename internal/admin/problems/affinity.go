@@ -25,7 +25,7 @@ const (
 
 // Affinity holds the evidence that a pool's keys do not keep its clients on one node.
 type Affinity struct {
-	Keyless []warm.KeylessRoute
+	Keyless []hitrate.KeylessRoute
 	// SharedName is the address of a node whose host name has several addresses, if a key was meant to choose among servers.
 	SharedName string
 	Addresses  int // of SharedName
@@ -59,8 +59,8 @@ func (f *finder) affinity() {
 }
 
 // keysNotFound reports the pool's route with the strongest evidence against its key.
-func (f *finder) keysNotFound(pool core.PoolID, routes []warm.KeylessRoute) {
-	var worst *warm.KeylessRoute
+func (f *finder) keysNotFound(pool core.PoolID, routes []hitrate.KeylessRoute) {
+	var worst *hitrate.KeylessRoute
 	likeness := core.NoEvidence
 	for i := range routes {
 		if like := f.evidenceAgainst(&routes[i]); like > likeness {
@@ -101,7 +101,7 @@ func (f *finder) keysNotFound(pool core.PoolID, routes []warm.KeylessRoute) {
 }
 
 // evidenceAgainst returns the strongest likeness of which a route has had enough samples.
-func (f *finder) evidenceAgainst(r *warm.KeylessRoute) core.Likeness {
+func (f *finder) evidenceAgainst(r *hitrate.KeylessRoute) core.Likeness {
 	neverHadKey := r.FoundAt == 0
 	hasLostKey := mono.Of(f.now).Sub(r.FoundAt) >= keyLostAfter
 	for like := core.Respelled; like > core.FromClient; like-- {

@@ -31,13 +31,13 @@ func TestKeyNotFoundWarnsOnlyOnStrongEvidence(t *testing.T) {
 		{core.FromClient, 0, 19, 0, ""},
 		{core.FromClient, 0, 1000, time.Hour, ""},
 	} {
-		r := warm.KeylessRoute{Route: &core.Route{Name: "r", Keys: []core.KeyProgram{{Text: "cookie:sid"}}}}
+		r := hitrate.KeylessRoute{Route: &core.Route{Name: "r", Keys: []core.KeyProgram{{Text: "cookie:sid"}}}}
 		if c.foundAgo > 0 {
 			r.FoundAt = mono.Of(now).Add(-c.foundAgo)
 		}
-		r.Misses[c.like] = warm.Misses{Count: c.count, Last: core.KeylessSample{Likeness: c.like, SentIn: c.in, Wanted: &core.KeyOp{From: core.FromCookie, Name: "sid"}}}
+		r.Misses[c.like] = hitrate.Misses{Count: c.count, Last: core.KeylessSample{Likeness: c.like, SentIn: c.in, Wanted: &core.KeyOp{From: core.FromCookie, Name: "sid"}}}
 		f := finder{now: now}
-		f.keysNotFound("p", []warm.KeylessRoute{r})
+		f.keysNotFound("p", []hitrate.KeylessRoute{r})
 		var got []string
 		for _, p := range f.found {
 			got = append(got, p.Severity)

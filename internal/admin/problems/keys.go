@@ -14,7 +14,7 @@ const maxNamedKeys = 5
 
 // Key is a failing key.
 type Key struct {
-	warm.FailingKey
+	hitrate.FailingKey
 	Shown string // the quoted key, or its hash if it must not be shown
 }
 

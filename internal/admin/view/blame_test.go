@@ -26,7 +26,7 @@ func TestFailingKeyIsNamedInsteadOfItsNode(t *testing.T) {
 		inWorld(t, 1, 3, func(t *testing.T, w *world) {
 			w.settings.ShowKeys = c.show
 			w.serve(0, 1, 100, 20, time.Millisecond)
-			w.keys.failing = []warm.FailingKey{{BusyKey: warm.BusyKey{Hash: 7 << 32, Name: "/crash\n", Secret: c.secret},
+			w.keys.failing = []hitrate.FailingKey{{BusyKey: hitrate.BusyKey{Hash: 7 << 32, Name: "/crash\n", Secret: c.secret},
 				Requests: 20, Errors: 20, ErrorShare: 1, Nodes: []core.NodeID{"n1"}, Isolated: c.isolated}}
 			for _, got := range []string{fmt.Sprint(w.described().Problems), w.look("p0").Headline.Text} {
 				if !strings.Contains(got, c.want) || strings.Contains(got, "nodes drain") || strings.Contains(got, "crash") != strings.Contains(c.want, "crash") {

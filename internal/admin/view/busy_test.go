@@ -16,19 +16,19 @@ func TestDominantKeyIsNamedForTenSeconds(t *testing.T) {
 	const hash = 7 << 32
 	for _, c := range []struct {
 		show core.ShowKeys
-		key  warm.BusyKey
+		key  hitrate.BusyKey
 		want string
 	}{
-		{core.ShowKeysAuto, warm.BusyKey{Hash: hash, Name: "/a\n%d"}, `"/a\n%d"`},
-		{core.ShowKeysAuto, warm.BusyKey{Hash: hash, Name: "/a\n", Cut: true}, `"/a\n…"`},
-		{core.ShowKeysAuto, warm.BusyKey{Hash: hash, Name: "/a", Secret: true}, "#00000007"},
-		{core.ShowKeysAll, warm.BusyKey{Hash: hash, Name: "/a", Secret: true}, `"/a"`},
-		{core.ShowKeysNone, warm.BusyKey{Hash: hash, Name: "/a"}, "#00000007"},
-		{core.ShowKeysAuto, warm.BusyKey{Hash: 1, Name: "/other"}, "#00000007"},
+		{core.ShowKeysAuto, hitrate.BusyKey{Hash: hash, Name: "/a\n%d"}, `"/a\n%d"`},
+		{core.ShowKeysAuto, hitrate.BusyKey{Hash: hash, Name: "/a\n", Cut: true}, `"/a\n…"`},
+		{core.ShowKeysAuto, hitrate.BusyKey{Hash: hash, Name: "/a", Secret: true}, "#00000007"},
+		{core.ShowKeysAll, hitrate.BusyKey{Hash: hash, Name: "/a", Secret: true}, `"/a"`},
+		{core.ShowKeysNone, hitrate.BusyKey{Hash: hash, Name: "/a"}, "#00000007"},
+		{core.ShowKeysAuto, hitrate.BusyKey{Hash: 1, Name: "/other"}, "#00000007"},
 	} {
 		inWorld(t, 1, 3, func(t *testing.T, w *world) {
 			w.settings.ShowKeys = c.show
-			w.keys.report.Busiest = []warm.BusyKey{c.key}
+			w.keys.report.Busiest = []hitrate.BusyKey{c.key}
 			w.serve(0, 1, 100, 0, time.Millisecond)
 			w.pool(0).Live.Dominant.Store(hash)
 			w.pool(0).Live.DominantAt.Store(mono.Now())
@@ -65,7 +65,7 @@ func TestConcurrencyIsSuggestedOnlyForAnIdleCacheWhoseKeysSpread(t *testing.T) {
 			p.Live.InFlight.Store(2)
 			p.Live.Keys.Add(4)
 			p.Live.Keys.Add(4)
-			w.keys.report.Busiest = []warm.BusyKey{{Hash: 4, Name: "/f"}}
+			w.keys.report.Busiest = []hitrate.BusyKey{{Hash: 4, Name: "/f"}}
 			c.change(p)
 			w.pass(5, func() {
 				w.serve(0, 0, 10, 0, time.Millisecond)

@@ -20,7 +20,7 @@ import (
 // randomize gives a node random traffic and figures.
 func (w *world) randomize(r *rand.Rand, node int) {
 	w.serve(0, node, 50+r.Uint64N(500), r.Uint64N(2), time.Duration(1+r.IntN(200))*time.Millisecond)
-	w.keys.report.Nodes[node] = warm.NodeKeys{Warm: 2000 * r.Float64(), MovedHere: 100 * r.Float64(), Left: 100 * r.Float64()}
+	w.keys.report.Nodes[node] = hitrate.NodeKeys{Warm: 2000 * r.Float64(), MovedHere: 100 * r.Float64(), Left: 100 * r.Float64()}
 	n := &w.status.Pools[0].Nodes[node]
 	n.InFlight, n.Connections = r.Int64N(50), r.Int64N(100)
 }
@@ -42,20 +42,22 @@ func TestApplyingChangesReproducesTheView(t *testing.T) {
 					w.status.Pools[0].Moves = &core.MovesStatus{Connections: 1 + r.IntN(9), Nodes: []core.NodeLoad{{ID: "n1", Open: r.IntN(9), Share: 4, Groups: 2}}}
 				},
 				func() { w.randomize(r, r.IntN(5)) },
-				func() { w.keys.report.Nodes[r.IntN(5)] = warm.NodeKeys{} },
+				func() { w.keys.report.Nodes[r.IntN(5)] = hitrate.NodeKeys{} },
 				func() { w.judge(r.IntN(2), r.IntN(5), core.Health(r.IntN(4)), strings.Repeat("<\n", r.IntN(2))) },
 				func() {
 					w.keys.counts.Home++
 					w.keys.counts.Busy += r.Float64()
 					w.keys.counts.Sampled = r.IntN(2) == 0
 				},
-				func() { w.move(warm.Failed, "n1", 5, "n0", "n2") },
+				func() { w.move(hitrate.Failed, "n1", 5, "n0", "n2") },
 				func() {
 					w.keys.report.Moves = nil
 					w.keys.report.Busiest = nil
 					w.events = nil
 				},
-				func() { w.keys.report.Busiest = []warm.BusyKey{{Name: "k", Secret: r.IntN(2) == 0, Rate: r.Float64()}} },
+				func() {
+					w.keys.report.Busiest = []hitrate.BusyKey{{Name: "k", Secret: r.IntN(2) == 0, Rate: r.Float64()}}
+				},
 				func() { w.events = append(w.events, api.Event{Message: "listening"}) },
 				func() { w.status.Pools[0].Nodes[4].ID = core.NodeID(fmt.Sprint("n", 4+r.IntN(2))) },
 				func() { w.pass(r.IntN(3)) }, // the viewer falls behind
@@ -86,14 +88,14 @@ func TestAViewerOfAThousandBusyNodesGetsAtMost50KBASecond(t *testing.T) {
 	inWorld(t, 1, 1000, func(t *testing.T, w *world) {
 		r := rand.New(rand.NewPCG(1, 2))
 		time.Sleep(time.Hour) // for a history of full length
-		w.move(warm.Failed, "n7", 3, slices.Repeat([]core.NodeID{"n100"}, 300)...)
+		w.move(hitrate.Failed, "n7", 3, slices.Repeat([]core.NodeID{"n100"}, 300)...)
 		everything := func() {
 			for i := range 1000 {
 				w.randomize(r, i)
 			}
 			w.keys.counts.Home += 1e5
 			w.keys.report.Moves[0].Keys++
-			w.keys.report.Busiest = slices.Repeat([]warm.BusyKey{{Name: "organisation/function", Rate: 1e4 * r.Float64(), Busy: r.Float64()}}, 256)
+			w.keys.report.Busiest = slices.Repeat([]hitrate.BusyKey{{Name: "organisation/function", Rate: 1e4 * r.Float64(), Busy: r.Float64()}}, 256)
 		}
 		w.pass(11, everything)
 		next, _ := w.watch("p0")

@@ -57,7 +57,7 @@ func (s *scene) problemHeadline(v *api.View) api.Headline {
 	if v.Groups != nil {
 		return h
 	}
-	return followedBy(h, s.keysOf(failed, warm.Failed))
+	return followedBy(h, s.keysOf(failed, hitrate.Failed))
 }
 
 func (s *scene) overviewHeadline() api.Headline {
@@ -127,15 +127,15 @@ func lastChanged(nodes []api.ViewNode) api.ViewNode {
 // stateWords holds the phrases that describe nodes in one state.
 type stateWords struct {
 	one, several, became string
-	moves                warm.Cause
+	moves                hitrate.Cause
 }
 
 func wordsOf(state string) stateWords {
 	switch state {
 	case api.StateDraining:
-		return stateWords{"is draining", "are draining", "began draining", warm.Drained}
+		return stateWords{"is draining", "are draining", "began draining", hitrate.Drained}
 	case api.StateDown:
-		return stateWords{"is down", "are down", "was taken down", warm.Drained}
+		return stateWords{"is down", "are down", "was taken down", hitrate.Drained}
 	case api.StateNotReady:
 		return stateWords{"is not ready", "are not ready", "was reported as not ready", ""}
 	}
@@ -181,8 +181,8 @@ func (s *scene) nodesIn(v *api.View, state string) (h api.Headline) {
 }
 
 // keysOf describes where the keys of unavailable nodes went. It returns "" if no key has moved.
-func (s *scene) keysOf(nodes []api.ViewNode, cause warm.Cause) string {
-	var moves []*warm.Move
+func (s *scene) keysOf(nodes []api.ViewNode, cause hitrate.Cause) string {
+	var moves []*hitrate.Move
 	var waiting int // keys that will move only with their next request
 	for _, n := range nodes {
 		var moved float64
@@ -200,7 +200,7 @@ func (s *scene) keysOf(nodes []api.ViewNode, cause warm.Cause) string {
 	if len(moves) == 0 {
 		return ""
 	}
-	began := slices.MinFunc(moves, func(a, b *warm.Move) int { return cmp.Compare(a.First, b.First) }).First
+	began := slices.MinFunc(moves, func(a, b *hitrate.Move) int { return cmp.Compare(a.First, b.First) }).First
 	text := s.movedText(moves...)
 	if waiting > 0 && !s.meter.sampled { // the nodes' rows count the waiting keys too
 		keys, targets := movedKeys(moves)
@@ -230,7 +230,7 @@ func (s *scene) healthyHeadline(v *api.View) api.Headline {
 		return newHeadline(api.LevelInfo, "This balancer has no pools", "")
 	case v.Groups != nil && v.Groups.Connections > 0:
 		return newHeadline(api.LevelInfo, "Every group is on one node", nodes)
-	case len(v.Moves) > 0 && s.now.Sub(v.Moves[0].Time) < moveHeadlineTime && v.Moves[0].Cause != string(warm.Drained):
+	case len(v.Moves) > 0 && s.now.Sub(v.Moves[0].Time) < moveHeadlineTime && v.Moves[0].Cause != string(hitrate.Drained):
 		m := &s.report.Moves[0]
 		return followedBy(newHeadline(api.LevelInfo, causeText(m), s.ago(v.Moves[0].Time)), s.movedText(m))
 	case t.CameHome != nil && t.CameHome.Share < goodHitRate:

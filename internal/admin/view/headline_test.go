@@ -18,7 +18,7 @@ func TestHeadlines(t *testing.T) {
 			w.judge(pool, n, core.Unhealthy, "refused")
 		}
 	}
-	fail := func(w *world) { serve(w); kill(w, 0, 1); w.move(warm.Failed, "n1", 617, "n0", "n2") }
+	fail := func(w *world) { serve(w); kill(w, 0, 1); w.move(hitrate.Failed, "n1", 617, "n0", "n2") }
 	const failed, healthy = "warn: Node n1 in pool p0 is unhealthy: refused.", " All 3 nodes are healthy."
 	for _, c := range []struct {
 		want string
@@ -31,23 +31,23 @@ func TestHeadlines(t *testing.T) {
 		{"info: Requests have no key, so they have no home; 'roost explain' shows why." + healthy, serve},
 		{"info: No repeated keys in the last ten seconds, so affinity is not measured." + healthy, func(w *world) { serve(w); w.keys.report.Keys = 100 }},
 		{"info: Requests reach the nodes where their keys are warm." + healthy, func(w *world) { serve(w); w.keys.counts.Home = 50 }},
-		{"info: n1 returned 7 s ago. 1 key moved back.", func(w *world) { w.move(warm.Returned, "n1", 1, "n1") }},
+		{"info: n1 returned 7 s ago. 1 key moved back.", func(w *world) { w.move(hitrate.Returned, "n1", 1, "n1") }},
 		{"info: Only about 66.7 % of the requests came home; most others did not because their homes were busy.",
-			func(w *world) { serve(w); w.keys.counts = warm.Counts{Home: 2, Busy: 1, Sampled: true} }},
+			func(w *world) { serve(w); w.keys.counts = hitrate.Counts{Home: 2, Busy: 1, Sampled: true} }},
 		{failed + " 1,234 keys moved to 2 other nodes; all others stayed.", fail},
-		{failed + " 1,234 keys moved to 2 other nodes.", func(w *world) { fail(w); w.move(warm.Pinned, "", 1, "n0") }},
+		{failed + " 1,234 keys moved to 2 other nodes.", func(w *world) { fail(w); w.move(hitrate.Pinned, "", 1, "n0") }},
 		{failed + " 1,234 of 2,000 keys moved to 2 other nodes so far; other nodes kept their keys.", func(w *world) { fail(w); w.keys.report.Nodes[1].Left = 2000 }},
 		{failed + " About 1,200 keys moved to other nodes; no other keys moved in the sample.", func(w *world) { fail(w); w.keys.counts.Sampled = true }},
-		{failed, func(w *world) { fail(w); w.move(warm.Returned, "n1", 1234, "n1"); kill(w, 0, 1) }},
+		{failed, func(w *world) { fail(w); w.move(hitrate.Returned, "n1", 1234, "n1"); kill(w, 0, 1) }},
 		{"error: Pool p1 has no healthy node; the last to fail was n2: refused.", func(w *world) { kill(w, 1, 0, 1, 2); kill(w, 0, 1) }},
 		{"warn: Node n2 in pool p0 is unhealthy: refused. 2 of 3 nodes have failed. 1,617 keys moved to n0; all others stayed.",
-			func(w *world) { fail(w); kill(w, 0, 2); w.move(warm.Failed, "n2", 1000, "n0") }},
+			func(w *world) { fail(w); kill(w, 0, 2); w.move(hitrate.Failed, "n2", 1000, "n0") }},
 		{"warn: Node n2 in pool p0 is degraded: slow.", func(w *world) { w.judge(0, 2, core.Degraded, "slow"); kill(w, 1, 0) }},
 		{"info: n0 began draining 7 s ago. 5 keys moved to n2; all others stayed.", func(w *world) {
 			w.pass(100)
 			w.status.Pools[0].Nodes[0].Duty = "draining"
 			w.status.Pools[0].Nodes[0].Held = &core.Held{Since: time.Now()}
-			w.move(warm.Drained, "n0", 5, "n2")
+			w.move(hitrate.Drained, "n0", 5, "n2")
 		}},
 		{"info: n0 began draining 7 s ago. The drain waits for 12 sessions.", func(w *world) {
 			w.pass(100)
@@ -55,7 +55,7 @@ func TestHeadlines(t *testing.T) {
 			n.Duty = "draining"
 			n.Held = &core.Held{Since: time.Now()}
 			n.Sessions = 12
-			w.move(warm.Drained, "n0", 5, "n2")
+			w.move(hitrate.Drained, "n0", 5, "n2")
 		}},
 		{"warn: Node n0 in pool p1 is unhealthy: refused.", func(w *world) { kill(w, 1, 0) }},
 		{"warn: The reload triggered by file failed, so the previous configuration is in use.",
@@ -79,7 +79,7 @@ func TestHeadlines(t *testing.T) {
 func TestKeysAreMasked(t *testing.T) {
 	const hash = "#0123abcd"
 	inWorld(t, 1, 3, func(t *testing.T, w *world) {
-		for key, byShowKeys := range map[warm.BusyKey][3]string{
+		for key, byShowKeys := range map[hitrate.BusyKey][3]string{
 			{Name: "<img src=x>"}:                  {"<img src=x>", "<img src=x>", hash},
 			{Name: "sid", Secret: true}:            {hash, "sid", hash},
 			{Name: "sid", Secret: true, Cut: true}: {hash, "sid…", hash},
@@ -89,7 +89,7 @@ func TestKeysAreMasked(t *testing.T) {
 		} {
 			for show, want := range byShowKeys {
 				key.Hash = 0x0123abcd << 32
-				w.keys.report.Busiest = []warm.BusyKey{key}
+				w.keys.report.Busiest = []hitrate.BusyKey{key}
 				w.settings.ShowKeys = core.ShowKeys(show)
 				if got := w.look("").Keys[0]; got.Key != want || got.Masked != (want != key.Name) {
 					t.Errorf("key %+v with show_keys %d is shown as %+v, want %q", key, show, got, want)

@@ -60,7 +60,7 @@ func (s *scene) busyKeys() []api.BusyKey {
 
 // sessionNode returns the node that has a session, which need not be one of its homes in the table.
 func sessionNode(p *core.PoolView, key core.KeyHash, now mono.Time) (_ core.NodeID, ok bool) {
-	m, ok := choices.Of(p)
+	m, ok := keymemory.Of(p)
 	if !ok || !m.KeepsSessions() {
 		return "", false
 	}
@@ -73,7 +73,7 @@ func sessionNode(p *core.PoolView, key core.KeyHash, now mono.Time) (_ core.Node
 
 // keyName returns the display name of a key. A masked key is shown as a prefix of the hash in
 // [api.Key].
-func keyName(k *warm.BusyKey, show core.ShowKeys) (name string, masked bool) {
+func keyName(k *hitrate.BusyKey, show core.ShowKeys) (name string, masked bool) {
 	name = k.Name
 	for i := 1; k.Cut && i < utf8.UTFMax && !utf8.ValidString(name); i++ { // drop a truncated final character
 		name = name[:len(name)-1]
@@ -132,7 +132,7 @@ func (s *scene) moves() []api.Move {
 	return moves
 }
 
-func (s *scene) shares(all []warm.Share) []api.MovedKeys {
+func (s *scene) shares(all []hitrate.Share) []api.MovedKeys {
 	shares := make([]api.MovedKeys, min(len(all), maxShares))
 	for i := range shares {
 		shares[i] = api.MovedKeys{Node: all[i].Node, Keys: s.roundKeys(all[i].Keys)}
@@ -140,23 +140,23 @@ func (s *scene) shares(all []warm.Share) []api.MovedKeys {
 	return shares
 }
 
-func causeText(m *warm.Move) string {
+func causeText(m *hitrate.Move) string {
 	switch m.Cause {
-	case warm.Failed, warm.Returned:
+	case hitrate.Failed, hitrate.Returned:
 		return fmt.Sprintf("%s %s", m.Node, m.Cause)
-	case warm.Drained, warm.Removed:
+	case hitrate.Drained, hitrate.Removed:
 		return fmt.Sprintf("%s was %s", m.Node, m.Cause)
-	case warm.Pinned:
+	case hitrate.Pinned:
 		return "A pin was set"
 	}
 	return "Nodes, weights or pins changed"
 }
 
 // movedKeys returns the number of keys in moves that have the same cause, and the nodes that have them now.
-func movedKeys(moves []*warm.Move) (keys float64, targets []core.NodeID) {
+func movedKeys(moves []*hitrate.Move) (keys float64, targets []core.NodeID) {
 	for _, m := range moves {
 		for _, to := range m.To {
-			if !slices.ContainsFunc(moves, func(next *warm.Move) bool { return next != m && next.Node == to.Node }) { // avoid counting keys that moved twice
+			if !slices.ContainsFunc(moves, func(next *hitrate.Move) bool { return next != m && next.Node == to.Node }) { // avoid counting keys that moved twice
 				keys = keys + to.Keys
 				targets = append(targets, to.Node)
 			}
@@ -167,10 +167,10 @@ func movedKeys(moves []*warm.Move) (keys float64, targets []core.NodeID) {
 }
 
 // movedText summarizes moves that have the same cause.
-func (s *scene) movedText(moves ...*warm.Move) string {
+func (s *scene) movedText(moves ...*hitrate.Move) string {
 	keys, targets := movedKeys(moves)
 	switch {
-	case moves[0].Cause == warm.Returned:
+	case moves[0].Cause == hitrate.Returned:
 		return s.countKeys(keys) + " moved back"
 	case s.meter.sampled: // a sample may miss some destination nodes
 		return s.countKeys(keys) + " moved to other nodes"

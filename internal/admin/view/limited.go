@@ -57,7 +57,7 @@ func (s *scene) limited() (list []api.Limited) {
 func limitedName(r *rate.Refusal, show core.ShowKeys) (name string, masked bool) {
 	switch {
 	case r.IsKey:
-		return keyName(&warm.BusyKey{Name: r.Key, Cut: r.Cut, Hash: r.Hash, Secret: route.IsSecretKey(r.Route, r.Key)}, show)
+		return keyName(&hitrate.BusyKey{Name: r.Key, Cut: r.Cut, Hash: r.Hash, Secret: route.IsSecretKey(r.Route, r.Key)}, show)
 	case show == core.ShowKeysNone: // the address may be the route's key
 		return "(hidden)", true
 	}

@@ -17,7 +17,7 @@ const latencyEvery = 5
 type poolCounts struct {
 	served, refused, failed float64 // as in [core.Outcomes]
 	responses, retries      float64 // summed over all current and former nodes
-	home, busy, gone, moved float64 // as in [warm.Counts]
+	home, busy, gone, moved float64 // as in [hitrate.Counts]
 	first, keyless          float64 // likewise
 	firstHome, otherNode    float64 // likewise
 }
@@ -68,7 +68,7 @@ type poolMeter struct {
 func hasRequests(n core.NodeView) bool { return n.Live != nil && n.Live.Requests.Load() > 0 }
 
 // read updates the totals. It may be called at any time.
-func (p *poolMeter) read(pool *core.PoolView, o core.Outcomes, keys warm.Counts) {
+func (p *poolMeter) read(pool *core.PoolView, o core.Outcomes, keys hitrate.Counts) {
 	t := &p.total
 	t.served = float64(o.Served)
 	t.refused = float64(o.Refused)

@@ -28,14 +28,14 @@ import (
 	"roost/internal/traffic/rate"
 )
 
-// Tracker is the subset of [warm.Tracker] that a Monitor uses.
+// Tracker is the subset of [hitrate.Tracker] that a Monitor uses.
 type Tracker interface {
 	Collect(s *core.Snapshot, now mono.Time) (wait time.Duration)
-	Counts(core.PoolID) warm.Counts
-	Report(p *core.PoolView, now mono.Time) warm.Report
-	Busiest(core.PoolID) []warm.BusyKey
-	Failing(id core.PoolID, now mono.Time) []warm.FailingKey
-	KeylessRoutes(now mono.Time) []warm.KeylessRoute
+	Counts(core.PoolID) hitrate.Counts
+	Report(p *core.PoolView, now mono.Time) hitrate.Report
+	Busiest(core.PoolID) []hitrate.BusyKey
+	Failing(id core.PoolID, now mono.Time) []hitrate.FailingKey
+	KeylessRoutes(now mono.Time) []hitrate.KeylessRoute
 	SplitKeys(id core.PoolID, now mono.Time) int
 	Keys(core.PoolID) iter.Seq2[core.KeyHash, float64]
 }
@@ -87,7 +87,7 @@ func New(o Options) *Monitor {
 // Run collects keys, samples counters and publishes to viewers until ctx is done.
 func (m *Monitor) Run(ctx context.Context) error {
 	second := m.opts.Activity.NewTimer(time.Second)
-	collect := m.opts.Activity.NewTimer(warm.CollectEvery)
+	collect := m.opts.Activity.NewTimer(hitrate.CollectEvery)
 	defer second.Stop()
 	defer collect.Stop()
 	var soon <-chan time.Time
@@ -114,7 +114,7 @@ func (m *Monitor) Run(ctx context.Context) error {
 func (m *Monitor) collect() <-chan time.Time {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if wait := m.opts.Warm.Collect(m.opts.Snapshot.Load(), mono.Now()); wait < warm.CollectEvery {
+	if wait := m.opts.Warm.Collect(m.opts.Snapshot.Load(), mono.Now()); wait < hitrate.CollectEvery {
 		return time.After(wait)
 	}
 	return nil
@@ -311,7 +311,7 @@ func (m *Monitor) find(id core.PoolID) (*core.PoolView, error) {
 }
 
 // Counts returns a pool's request counts since startup, by whether they came home.
-func (m *Monitor) Counts(pool core.PoolID) warm.Counts {
+func (m *Monitor) Counts(pool core.PoolID) hitrate.Counts {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.opts.Warm.Counts(pool)

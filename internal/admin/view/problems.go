@@ -66,7 +66,7 @@ func (m *Monitor) failingKeys(pool core.PoolID, show core.ShowKeys, now time.Tim
 }
 
 // quoteKey returns a key for use in a sentence: quoted, or as its hash if it must not be shown.
-func quoteKey(k *warm.BusyKey, show core.ShowKeys) string {
+func quoteKey(k *hitrate.BusyKey, show core.ShowKeys) string {
 	name, masked := keyName(k, show)
 	if masked && !strings.HasSuffix(name, "…") {
 		return name
@@ -79,9 +79,9 @@ func (m *Monitor) dominantKey(pool *core.PoolView, show core.ShowKeys, now time.
 	if mono.Of(now).Sub(pool.Live.DominantAt.Load()) > dominantFor {
 		return ""
 	}
-	key := warm.BusyKey{Hash: core.KeyHash(pool.Live.Dominant.Load())} // has no name until one of its requests has ended
+	key := hitrate.BusyKey{Hash: core.KeyHash(pool.Live.Dominant.Load())} // has no name until one of its requests has ended
 	busiest := m.opts.Warm.Busiest(pool.ID)
-	if i := slices.IndexFunc(busiest, func(k warm.BusyKey) bool { return k.Hash == key.Hash }); i >= 0 {
+	if i := slices.IndexFunc(busiest, func(k hitrate.BusyKey) bool { return k.Hash == key.Hash }); i >= 0 {
 		key = busiest[i]
 	}
 	return quoteKey(&key, show)
@@ -106,7 +106,7 @@ func (m *Monitor) spreadsWithoutConcurrency(pool *core.PoolView, now time.Time) 
 	if s := &pool.Settings; s.Keeps != core.KeepsCache || s.Concurrency != 0 || s.MaxInFlight == 1 || s.KeepsClients || s.Remember > 0 {
 		return false
 	}
-	return slices.ContainsFunc(m.opts.Warm.Busiest(pool.ID), func(k warm.BusyKey) bool {
+	return slices.ContainsFunc(m.opts.Warm.Busiest(pool.ID), func(k hitrate.BusyKey) bool {
 		spread, _ := explain.Spread(pool, k.Hash, mono.Of(now))
 		return spread.Hot
 	})

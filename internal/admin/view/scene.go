@@ -26,7 +26,7 @@ type scene struct {
 	// For the screen of a pool. On other screens they are empty, but not nil.
 	pool   *core.PoolView
 	meter  *poolMeter
-	report warm.Report
+	report hitrate.Report
 
 	// For the overview.
 	recent interval

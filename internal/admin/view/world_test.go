@@ -58,21 +58,21 @@ func (w *world) request(listener, route string, requests, failed uint64) {
 }
 
 type tracker struct {
-	counts  warm.Counts
-	report  warm.Report
+	counts  hitrate.Counts
+	report  hitrate.Report
 	sample  map[core.KeyHash]float64
 	reports int
-	failing []warm.FailingKey
+	failing []hitrate.FailingKey
 }
 
-func (*tracker) Collect(*core.Snapshot, mono.Time) time.Duration     { return time.Second }
-func (k *tracker) Failing(core.PoolID, mono.Time) []warm.FailingKey  { return k.failing }
-func (k *tracker) KeylessRoutes(mono.Time) []warm.KeylessRoute       { return nil }
-func (k *tracker) SplitKeys(core.PoolID, mono.Time) int              { return 0 }
-func (k *tracker) Busiest(core.PoolID) []warm.BusyKey                { return k.report.Busiest }
-func (k *tracker) Counts(core.PoolID) warm.Counts                    { return k.counts }
-func (k *tracker) Report(*core.PoolView, mono.Time) warm.Report      { k.reports++; return k.report }
-func (k *tracker) Keys(core.PoolID) iter.Seq2[core.KeyHash, float64] { return maps.All(k.sample) }
+func (*tracker) Collect(*core.Snapshot, mono.Time) time.Duration       { return time.Second }
+func (k *tracker) Failing(core.PoolID, mono.Time) []hitrate.FailingKey { return k.failing }
+func (k *tracker) KeylessRoutes(mono.Time) []hitrate.KeylessRoute      { return nil }
+func (k *tracker) SplitKeys(core.PoolID, mono.Time) int                { return 0 }
+func (k *tracker) Busiest(core.PoolID) []hitrate.BusyKey               { return k.report.Busiest }
+func (k *tracker) Counts(core.PoolID) hitrate.Counts                   { return k.counts }
+func (k *tracker) Report(*core.PoolView, mono.Time) hitrate.Report     { k.reports++; return k.report }
+func (k *tracker) Keys(core.PoolID) iter.Seq2[core.KeyHash, float64]   { return maps.All(k.sample) }
 
 // inWorld runs a test in virtual time, with pools p0, p1… of healthy nodes n0, n1… Every key has the homes n0 and n1.
 func inWorld(t *testing.T, pools, nodes int, test func(*testing.T, *world)) {
@@ -99,7 +99,7 @@ func inWorld(t *testing.T, pools, nodes int, test func(*testing.T, *world)) {
 			w.outcomes[id] = new(core.Outcomes)
 		}
 		w.current.Store(s)
-		w.keys.report.Nodes = make([]warm.NodeKeys, nodes)
+		w.keys.report.Nodes = make([]hitrate.NodeKeys, nodes)
 		w.Monitor = New(Options{Snapshot: &w.current, Warm: &w.keys, Status: w.described,
 			Settings: func() core.Admin { return w.settings }, Events: func(int) []api.Event { return w.events },
 			Counters: w, Lookups: func() []core.SourceStatus { return nil },
@@ -144,13 +144,13 @@ func (w *world) judge(pool, node int, verdict core.Health, reason string) {
 }
 
 // move records a move in which every node in to receives each keys.
-func (w *world) move(cause warm.Cause, node core.NodeID, each float64, to ...core.NodeID) {
-	m := warm.Move{First: mono.Now(), Last: mono.Now(), Cause: cause, Node: node, Keys: each * float64(len(to))}
+func (w *world) move(cause hitrate.Cause, node core.NodeID, each float64, to ...core.NodeID) {
+	m := hitrate.Move{First: mono.Now(), Last: mono.Now(), Cause: cause, Node: node, Keys: each * float64(len(to))}
 	for _, id := range to {
-		m.To = append(m.To, warm.Share{Node: id, Keys: each})
+		m.To = append(m.To, hitrate.Share{Node: id, Keys: each})
 	}
-	m.From = []warm.Share{{Node: node, Keys: m.Keys}}
-	w.keys.report.Moves = append([]warm.Move{m}, w.keys.report.Moves...)
+	m.From = []hitrate.Share{{Node: node, Keys: m.Keys}}
+	w.keys.report.Moves = append([]hitrate.Move{m}, w.keys.report.Moves...)
 }
 
 func (w *world) look(pool core.PoolID) *api.View { return w.show(api.Screen{Pool: pool}) }

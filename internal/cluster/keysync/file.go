@@ -1,4 +1,4 @@
-package remember
+package keysync
 
 import (
 	"bufio"
@@ -58,13 +58,13 @@ func sizeOf(s *atomicfile.State) int64 {
 // savedChoices is the format of both files.
 type savedChoices struct {
 	Saved time.Time `json:"saved"`
-	Pools [][]byte  `json:"pools"` // each an encoded choices.Batch; a pool may have several
+	Pools [][]byte  `json:"pools"` // each an encoded keymemory.Batch; a pool may have several
 }
 
 // memoriesToSave returns the memories of all pools, or none without a state directory.
-func (k *Keys) memoriesToSave() (all []choices.Memory) {
+func (k *Keys) memoriesToSave() (all []keymemory.Memory) {
 	if k.o.State != "" && k.o.Snapshot.Load() != nil {
-		k.withSharer(func(s *choices.Sharer, _ mono.Time) { all = s.Memories() })
+		k.withSharer(func(s *keymemory.Sharer, _ mono.Time) { all = s.Memories() })
 	}
 	return all
 }
@@ -147,7 +147,7 @@ func (k *Keys) compact() {
 }
 
 // writeAll writes a savedChoices batch by batch. json.Marshal would hold several copies of all keys.
-func writeAll(to io.Writer, memories []choices.Memory) error {
+func writeAll(to io.Writer, memories []keymemory.Memory) error {
 	now := time.Now()
 	w := bufio.NewWriter(to) // keeps the first error for Flush
 	fmt.Fprintf(w, `{"saved":%q,"pools":[`, now.Format(time.RFC3339Nano))
@@ -213,11 +213,11 @@ func (k *Keys) restorePools(d *json.Decoder, saved time.Time) error {
 		if err := d.Decode(&encoded); err != nil {
 			return err
 		}
-		batch, err := choices.Decode(encoded)
+		batch, err := keymemory.Decode(encoded)
 		if err != nil {
 			return err
 		}
-		k.withSharer(func(s *choices.Sharer, now mono.Time) {
+		k.withSharer(func(s *keymemory.Sharer, now mono.Time) {
 			if m, ok := s.Memory(batch.Pool); ok {
 				m.Merge(batch, time.Since(saved), now)
 			}

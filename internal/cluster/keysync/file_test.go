@@ -1,4 +1,4 @@
-package remember
+package keysync
 
 import (
 	"bytes"
@@ -20,16 +20,16 @@ import (
 )
 
 // sessionOptions is like newOptions for a pool that keeps sessions.
-func sessionOptions(t *testing.T, state string) (Options, choices.Memory) {
+func sessionOptions(t *testing.T, state string) (Options, keymemory.Memory) {
 	o, _ := newOptions(t, state)
 	pool := &o.Snapshot.Load().Pools[0]
 	pool.Settings.Keeps = core.KeepsSessions
 	pool.Seal()
-	m, _ := choices.Of(pool)
+	m, _ := keymemory.Of(pool)
 	return o, m
 }
 
-func startIn(t *testing.T, state string) (*Keys, choices.Memory) {
+func startIn(t *testing.T, state string) (*Keys, keymemory.Memory) {
 	o, m := sessionOptions(t, state)
 	k := New(o)
 	k.Start(t.Context())
@@ -37,7 +37,7 @@ func startIn(t *testing.T, state string) (*Keys, choices.Memory) {
 }
 
 // learn adds n sessions on node 1.
-func learn(m choices.Memory, n int) []core.KeyHash {
+func learn(m keymemory.Memory, n int) []core.KeyHash {
 	keys := make([]core.KeyHash, n)
 	now := mono.Now()
 	for i := range keys {
@@ -142,7 +142,7 @@ func TestSavedKeysAreLoadedInBatches(t *testing.T) {
 	_, saved := sessionOptions(t, "")
 	keys := learn(saved, 50_000)
 	var file bytes.Buffer
-	if err := writeAll(&file, []choices.Memory{saved}); err != nil {
+	if err := writeAll(&file, []keymemory.Memory{saved}); err != nil {
 		t.Fatal(err)
 	}
 	k, m := startIn(t, "")

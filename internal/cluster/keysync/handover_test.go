@@ -1,4 +1,4 @@
-package remember
+package keysync
 
 import (
 	"errors"
@@ -39,10 +39,10 @@ func TestProcessThatIsBeingReplacedMakesPeersRetry(t *testing.T) {
 	peers, _ := keys.reachablePeers()
 	waittest.For(t, "balancer a refuses a call with a temporary error", func() bool {
 		replaced.Replacing()
-		_, err := keys.sender.Call(t.Context(), peers[0].ID, choices.Request{Pool: m.Pool(), Keys: []core.KeyHash{firstKey}})
+		_, err := keys.sender.Call(t.Context(), peers[0].ID, keymemory.Request{Pool: m.Pool(), Keys: []core.KeyHash{firstKey}})
 		return errors.Is(err, gossip.ErrRefused) && !isFinal(err)
 	})
-	if _, err := keys.sender.Call(t.Context(), peers[0].ID, choices.Request{Pool: "unknown"}); !isFinal(err) {
+	if _, err := keys.sender.Call(t.Context(), peers[0].ID, keymemory.Request{Pool: "unknown"}); !isFinal(err) {
 		t.Errorf("a call for an unknown pool failed with %v, want a final refusal", err)
 	}
 }

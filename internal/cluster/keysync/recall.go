@@ -1,4 +1,4 @@
-package remember
+package keysync
 
 import (
 	"context"
@@ -67,7 +67,7 @@ func (k *Keys) Recall(pool core.PoolID, key core.KeyHash, timeout time.Duration,
 // sendByTable prevents a choice by load for a key that another balancer may know. It takes no lock.
 func (k *Keys) sendByTable(pool core.PoolID, key core.KeyHash) {
 	if p := k.o.Snapshot.Load().Pool(pool); p != nil {
-		if m, ok := choices.Of(p); ok {
+		if m, ok := keymemory.Of(p); ok {
 			m.Propose(key, core.NoNode)
 		}
 	}
@@ -192,7 +192,7 @@ func (k *Keys) upgrading() bool {
 
 // knows reports whether the key of r needs no further question.
 func (k *Keys) knows(r recall) (known bool) {
-	k.withSharer(func(s *choices.Sharer, now mono.Time) {
+	k.withSharer(func(s *keymemory.Sharer, now mono.Time) {
 		m, ok := s.Memory(r.pool)
 		known = !ok || m.Get(r.key, now).Found
 	})
@@ -232,7 +232,7 @@ func (k *Keys) askPeer(ctx context.Context, peer core.MemberID, question recallQ
 	for pool, keys := range question {
 		for {
 			attempt, cancel := context.WithTimeout(ctx, callTimeout) // a replaced process may never respond
-			body, err := k.sender.Call(attempt, peer, choices.Request{Pool: pool, Keys: keys})
+			body, err := k.sender.Call(attempt, peer, keymemory.Request{Pool: pool, Keys: keys})
 			cancel()
 			if err == nil {
 				batches = append(batches, body)
@@ -261,9 +261,9 @@ func isFinal(err error) bool {
 
 // merge adds encoded batches to the memories. With adopt, they are passed on to the other balancers.
 func (k *Keys) merge(batches [][]byte, adopt bool) {
-	k.withSharer(func(s *choices.Sharer, now mono.Time) {
+	k.withSharer(func(s *keymemory.Sharer, now mono.Time) {
 		for _, encoded := range batches {
-			b, err := choices.Decode(encoded)
+			b, err := keymemory.Decode(encoded)
 			m, ok := s.Memory(b.Pool)
 			switch {
 			case err != nil || !ok:

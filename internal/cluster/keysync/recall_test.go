@@ -1,4 +1,4 @@
-package remember
+package keysync
 
 import (
 	"encoding/json"
@@ -15,7 +15,7 @@ import (
 )
 
 // startRecalling starts a balancer with gossip that handles recalls.
-func startRecalling(t *testing.T, id byte) (p *peers.Peers, k *Keys, m choices.Memory) {
+func startRecalling(t *testing.T, id byte) (p *peers.Peers, k *Keys, m keymemory.Memory) {
 	o, m := newOptions(t, "")
 	p = peerstest.Balancer(t, id, func(p *peers.Peers) {
 		o.Peers = p
@@ -28,7 +28,7 @@ func startRecalling(t *testing.T, id byte) (p *peers.Peers, k *Keys, m choices.M
 }
 
 // recallAndWait returns the node of a key at the moment when its recall ends.
-func recallAndWait(t *testing.T, k *Keys, m choices.Memory, key core.KeyHash) core.NodeRef {
+func recallAndWait(t *testing.T, k *Keys, m keymemory.Memory, key core.KeyHash) core.NodeRef {
 	t.Helper()
 	found := make(chan core.NodeRef, 1)
 	if !k.Recall(m.Pool(), key, time.Minute, func() { found <- nodeOf(m, key) }) {

@@ -1,4 +1,4 @@
-package remember
+package keysync
 
 import (
 	"context"
@@ -14,7 +14,7 @@ import (
 )
 
 // withSharer calls f with the Sharer, after updating its pools.
-func (k *Keys) withSharer(f func(s *choices.Sharer, now mono.Time)) {
+func (k *Keys) withSharer(f func(s *keymemory.Sharer, now mono.Time)) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if s := k.o.Snapshot.Load(); s != k.snapshot {
@@ -26,7 +26,7 @@ func (k *Keys) withSharer(f func(s *choices.Sharer, now mono.Time)) {
 
 // share sends choices and finds gaps until ctx is done.
 func (k *Keys) share(ctx context.Context) {
-	timer := k.o.Activity.NewTimer(choices.Interval)
+	timer := k.o.Activity.NewTimer(keymemory.Interval)
 	defer timer.Stop()
 	timer.Prompt = true // a key's next request may reach another balancer
 	for ticked := false; ; {
@@ -51,11 +51,11 @@ func (k *Keys) share(ctx context.Context) {
 	}
 }
 
-// Step sends the changed choices and finds gaps. It is due every [choices.Interval], unless idle is set.
+// Step sends the changed choices and finds gaps. It is due every [keymemory.Interval], unless idle is set.
 // pending is set if the next step has work even without further requests.
 func (k *Keys) Step() (idle, pending bool) {
-	var work choices.Work
-	k.withSharer(func(s *choices.Sharer, now mono.Time) {
+	var work keymemory.Work
+	k.withSharer(func(s *keymemory.Sharer, now mono.Time) {
 		if k.successor.Load() != nil {
 			idle = true // handOver takes the new choices
 			return
@@ -70,7 +70,7 @@ func (k *Keys) Step() (idle, pending bool) {
 	return idle, pending
 }
 
-func (k *Keys) send(work choices.Work) {
+func (k *Keys) send(work keymemory.Work) {
 	for _, update := range work.Updates {
 		if err := k.sender.Broadcast(update.Encode()); err != nil {
 			k.o.Log.Error("failed to send remembered keys", "error", err)
@@ -84,7 +84,7 @@ func (k *Keys) send(work choices.Work) {
 
 // logSwitches logs the pools that have started or stopped placing new keys by the table. A new pool
 // does so until its first fetches have ended, which is not logged.
-func (k *Keys) logSwitches(pools []choices.Memory) {
+func (k *Keys) logSwitches(pools []keymemory.Memory) {
 	for _, m := range pools {
 		switch id := m.Pool(); {
 		case m.KeepsSessions(): // most of their new keys are issued by nodes
@@ -100,7 +100,7 @@ func (k *Keys) logSwitches(pools []choices.Memory) {
 
 // reportGaps lists the choices to fetch. Each peer numbers its own updates, so only that peer can close
 // a gap. The caller holds mu.
-func (k *Keys) reportGaps(s *choices.Sharer, now mono.Time) {
+func (k *Keys) reportGaps(s *keymemory.Sharer, now mono.Time) {
 	var wants []catchup.Want
 	for _, g := range s.Gaps(now) {
 		i := slices.IndexFunc(k.balancers, func(m core.Member) bool { return m.Incarnation == g.Peer })
@@ -115,9 +115,9 @@ func (k *Keys) reportGaps(s *choices.Sharer, now mono.Time) {
 // Fetch closes a gap that was passed to Gossip.SetMissing.
 func (k *Keys) Fetch(ctx context.Context, want catchup.Fetch) error {
 	_, pool, _ := strings.Cut(want.Subject, " ")
-	var f choices.Fetch
+	var f keymemory.Fetch
 	ok := false
-	k.withSharer(func(s *choices.Sharer, now mono.Time) {
+	k.withSharer(func(s *keymemory.Sharer, now mono.Time) {
 		if i := slices.IndexFunc(k.balancers, func(m core.Member) bool { return m.ID == want.From }); i >= 0 {
 			f, ok = s.Begin(k.balancers[i].Incarnation, core.PoolID(pool), now)
 		}
@@ -125,12 +125,12 @@ func (k *Keys) Fetch(ctx context.Context, want catchup.Fetch) error {
 	if !ok {
 		return nil
 	}
-	var response choices.Response
+	var response keymemory.Response
 	body, err := k.sender.Call(ctx, want.From, f.Request)
 	if err == nil {
-		response, err = choices.DecodeResponse(body)
+		response, err = keymemory.DecodeResponse(body)
 	}
-	k.withSharer(func(s *choices.Sharer, now mono.Time) {
+	k.withSharer(func(s *keymemory.Sharer, now mono.Time) {
 		s.Fetched(f, response, err, now)
 		k.reportGaps(s, now)
 	})
@@ -138,34 +138,34 @@ func (k *Keys) Fetch(ctx context.Context, want catchup.Fetch) error {
 	return err
 }
 
-func (k *Keys) answer(ctx context.Context, r choices.Request) (body []byte, err error) {
+func (k *Keys) answer(ctx context.Context, r keymemory.Request) (body []byte, err error) {
 	if r.Keys != nil {
 		if k.awaitsSuccessor() || k.successor.Load() != nil {
 			return nil, errReplaced
 		}
 		k.askOlder(ctx, r)
 	}
-	var response choices.Response
-	k.withSharer(func(s *choices.Sharer, now mono.Time) { response, err = s.Answer(r, now) })
+	var response keymemory.Response
+	k.withSharer(func(s *keymemory.Sharer, now mono.Time) { response, err = s.Answer(r, now) })
 	return response.Encode(), err
 }
 
 func (k *Keys) receiveUpdate(from core.Incarnation, body []byte) {
-	update, err := choices.Decode(body)
+	update, err := keymemory.Decode(body)
 	if err != nil {
 		k.o.Log.Warn("failed to read a peer's remembered keys", "incarnation", from.String(), "error", err)
 		return
 	}
-	k.withSharer(func(s *choices.Sharer, now mono.Time) { s.Receive(from, update, now) })
+	k.withSharer(func(s *keymemory.Sharer, now mono.Time) { s.Receive(from, update, now) })
 }
 
 func (k *Keys) receiveAnnouncement(from core.Member, body []byte) {
-	var a choices.Announcement
+	var a keymemory.Announcement
 	if err := json.Unmarshal(body, &a); err != nil {
-		k.o.Log.Warn("failed to decode a peer's message", "member", string(from.ID), "topic", choices.Topic, "error", err)
+		k.o.Log.Warn("failed to decode a peer's message", "member", string(from.ID), "topic", keymemory.Topic, "error", err)
 		return
 	}
-	k.withSharer(func(s *choices.Sharer, _ mono.Time) { s.ReceiveAnnouncement(from.Incarnation, a) })
+	k.withSharer(func(s *keymemory.Sharer, _ mono.Time) { s.ReceiveAnnouncement(from.Incarnation, a) })
 	k.PoolsChanged()
 }
 
@@ -174,7 +174,7 @@ func (k *Keys) setBalancers(balancers []core.Member, _ bool) {
 	for _, m := range balancers {
 		ids = append(ids, m.Incarnation)
 	}
-	k.withSharer(func(s *choices.Sharer, _ mono.Time) {
+	k.withSharer(func(s *keymemory.Sharer, _ mono.Time) {
 		k.balancers = balancers
 		k.setMissesPeer()
 		s.SetPeers(ids)

@@ -1,4 +1,4 @@
-package remember
+package keysync
 
 import (
 	"testing"
@@ -30,7 +30,7 @@ func TestNewBalancerFetchesMillionsOfKeys(t *testing.T) {
 	b, keys, onB := startRecalling(t, 'b')
 	peerstest.Join(t, a, b.Cluster())
 	waittest.For(t, "b has fetched the last page", func() (done bool) {
-		keys.withSharer(func(s *choices.Sharer, now mono.Time) { done = len(keys.balancers) == 1 && len(s.Gaps(now)) == 0 })
+		keys.withSharer(func(s *keymemory.Sharer, now mono.Time) { done = len(keys.balancers) == 1 && len(s.Gaps(now)) == 0 })
 		return done && nodeOf(onB, spread) == 1 // a failed first request also leaves no gap
 	})
 	for i := range count {

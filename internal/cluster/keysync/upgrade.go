@@ -1,4 +1,4 @@
-package remember
+package keysync
 
 import (
 	"context"
@@ -59,7 +59,7 @@ func (k *Keys) AnswerProcess(request []byte) []byte {
 		k.recallRound(context.Background(), round, false) // has its own timeout
 	}
 	var batches [][]byte
-	k.withSharer(func(s *choices.Sharer, now mono.Time) {
+	k.withSharer(func(s *keymemory.Sharer, now mono.Time) {
 		for pool, keys := range r.Recall {
 			if m, ok := s.Memory(pool); ok {
 				batches = append(batches, m.Reveal(keys, now).Encode())
@@ -71,7 +71,7 @@ func (k *Keys) AnswerProcess(request []byte) []byte {
 }
 
 // askOlder merges what older processes know about the keys that a peer has asked for.
-func (k *Keys) askOlder(ctx context.Context, r choices.Request) {
+func (k *Keys) askOlder(ctx context.Context, r keymemory.Request) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var asking sync.WaitGroup
@@ -113,7 +113,7 @@ func (k *Keys) handOver(ctx context.Context) {
 		return
 	case <-k.replaced:
 	}
-	tick := time.NewTicker(choices.Interval)
+	tick := time.NewTicker(keymemory.Interval)
 	defer tick.Stop()
 	for {
 		k.sendChoices(k.successor.Load().Notify) // the next round retries
@@ -147,7 +147,7 @@ func (k *Keys) sendChoices(notify func([]byte) error) error {
 	if err := k.sendUnsent(notify); err != nil {
 		return err
 	}
-	k.withSharer(func(s *choices.Sharer, now mono.Time) {
+	k.withSharer(func(s *keymemory.Sharer, now mono.Time) {
 		for _, m := range s.Memories() {
 			b := m.TakeUnsent(now)
 			if !k.handedOver { // choices since the file was saved may have gone only to the peers

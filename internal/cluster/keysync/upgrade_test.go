@@ -1,4 +1,4 @@
-package remember
+package keysync
 
 import (
 	"math/rand/v2"

@@ -1,4 +1,4 @@
-package wire
+package messages
 
 import (
 	"encoding/binary"

@@ -1,4 +1,4 @@
-package wire
+package messages
 
 import (
 	"encoding/json"
@@ -12,8 +12,8 @@ import (
 // releasedQuestion has the layout of Question in release 0.3.0, with a field for each feature.
 type releasedQuestion struct {
 	Question
-	Certificates []byte           `json:"Certificates,omitempty"`
-	Choices      *choices.Request `json:"Choices,omitempty"`
+	Certificates []byte             `json:"Certificates,omitempty"`
+	Choices      *keymemory.Request `json:"Choices,omitempty"`
 }
 
 func TestTopicQuestionsMatchReleasedVersion(t *testing.T) {
@@ -31,7 +31,7 @@ func TestTopicQuestionsMatchReleasedVersion(t *testing.T) {
 		alone   releasedQuestion
 	}{
 		{"certificates", released.Certificates, releasedQuestion{Certificates: released.Certificates}},
-		{choices.Topic, released.Choices, releasedQuestion{Choices: released.Choices}},
+		{keymemory.Topic, released.Choices, releasedQuestion{Choices: released.Choices}},
 	} {
 		want, _ := json.Marshal(c.alone)
 		if got, err := EncodeTopicQuestion(c.topic, c.request); err != nil || string(got) != string(want) {

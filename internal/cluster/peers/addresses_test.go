@@ -25,7 +25,7 @@ func TestAddressOfMemberThatLeftIsRemovedFromFileAndStore(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, message := range []any{control.State{Leaving: true}, control.Lists{}} {
-		if err := other.PublishTopic(wire.Encode(message)); err != nil {
+		if err := other.PublishTopic(messages.Encode(message)); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -31,7 +31,7 @@ func isUnsupported(err error) bool {
 }
 
 func (p *Peers) fetchEdits(ctx context.Context, f catchup.Fetch) error {
-	body, err := p.ask(ctx, f.From, wire.Question{Edits: true})
+	body, err := p.ask(ctx, f.From, messages.Question{Edits: true})
 	if err != nil {
 		return err
 	}
@@ -48,7 +48,7 @@ func (p *Peers) fetchAddresses(ctx context.Context, f catchup.Fetch) error {
 		return err
 	}
 	e := control.AddressesReceived{From: f.From, Version: f.Version}
-	if err := p.callJSON(ctx, f.From, wire.Question{Addresses: names}, &e.Nodes); err != nil {
+	if err := p.callJSON(ctx, f.From, messages.Question{Addresses: names}, &e.Nodes); err != nil {
 		return err
 	}
 	return p.control.Handle(ctx, e)
@@ -68,7 +68,7 @@ const historyPageBytes = gossip.MaxCall / 4
 func (p *Peers) collectHistories(ctx context.Context, from core.MemberID) (all []moves.History, err error) {
 	for after := core.PoolID(""); ; after = all[len(all)-1].Pool {
 		var page []moves.History
-		body, err := p.ask(ctx, from, wire.Question{GroupHistory: true, HistoryAfter: &after})
+		body, err := p.ask(ctx, from, messages.Question{GroupHistory: true, HistoryAfter: &after})
 		if err == nil {
 			err = json.Unmarshal(body, &page)
 		}
@@ -102,7 +102,7 @@ func historyPage(all []moves.History, after core.PoolID) ([]byte, error) {
 	return json.Marshal(page)
 }
 
-func (p *Peers) callJSON(ctx context.Context, whom core.MemberID, q wire.Question, result any) error {
+func (p *Peers) callJSON(ctx context.Context, whom core.MemberID, q messages.Question, result any) error {
 	body, err := p.ask(ctx, whom, q)
 	if err != nil {
 		return err
@@ -110,7 +110,7 @@ func (p *Peers) callJSON(ctx context.Context, whom core.MemberID, q wire.Questio
 	return json.Unmarshal(body, result)
 }
 
-func (p *Peers) ask(ctx context.Context, whom core.MemberID, q wire.Question) ([]byte, error) {
+func (p *Peers) ask(ctx context.Context, whom core.MemberID, q messages.Question) ([]byte, error) {
 	return p.callEncoded(ctx, whom, q.Encode(), false)
 }
 
@@ -134,7 +134,7 @@ func (p *Peers) callEncoded(ctx context.Context, whom core.MemberID, question []
 
 // answer handles a request from another member.
 func (p *Peers) answer(ctx context.Context, from core.MemberID, question []byte) ([]byte, error) {
-	q, err := wire.DecodeQuestion(question)
+	q, err := messages.DecodeQuestion(question)
 	switch {
 	case err != nil:
 		return nil, err

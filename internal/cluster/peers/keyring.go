@@ -43,7 +43,7 @@ func (p *Peers) Keyring(ctx context.Context) (api.Keyring, error) {
 
 // keyringAfter reports the members' keys, with the warnings that apply after a change.
 func (p *Peers) keyringAfter(ctx context.Context, c api.KeyChange) api.Keyring {
-	answers, missed := p.callAll(ctx, wire.Question{Keys: true})
+	answers, missed := p.callAll(ctx, messages.Question{Keys: true})
 	ring := api.Keyring{Members: 1 + len(answers) + len(missed), Missed: missed}
 	add := func(prints []string) {
 		for i, print := range prints {

@@ -15,13 +15,13 @@ func (p *Peers) ReportLoad(r loads.Report) {
 	if cluster == nil {
 		return
 	}
-	if err := cluster.Broadcast(wire.LoadsTopic, wire.EncodeLoads(r)); err != nil {
+	if err := cluster.Broadcast(messages.LoadsTopic, messages.EncodeLoads(r)); err != nil {
 		p.o.Log.Error("failed to send a load report", "error", err)
 	}
 }
 
 func (p *Peers) receiveLoad(ctx context.Context, from core.Incarnation, body []byte) {
-	r, err := wire.DecodeLoads(body)
+	r, err := messages.DecodeLoads(body)
 	if err != nil {
 		p.o.Log.Warn("failed to read a load report", "incarnation", from.String(), "error", err)
 		return

@@ -39,7 +39,7 @@ func (p *Peers) Forget(ctx context.Context, id core.MemberID) error {
 	if err := p.control.Handle(ctx, control.MemberForgotten{Member: id}); err != nil {
 		return &core.ChangeError{Code: core.CodeMemberReachable, Text: err.Error()}
 	}
-	p.callAll(ctx, wire.Question{Forget: id}) // unreachable balancers get this from the manifest
+	p.callAll(ctx, messages.Question{Forget: id}) // unreachable balancers get this from the manifest
 	if _, err := cluster.Forget(ctx, id); err != nil {
 		p.o.Log.Info("failed to remove a member from gossip", "member", string(id), "error", err)
 	}
@@ -85,7 +85,7 @@ func (p *Peers) Stats() core.GossipStats {
 
 // callAll sends a request to all other reachable balancers. It returns the responses and the
 // balancers that gave none.
-func (p *Peers) callAll(ctx context.Context, q wire.Question) (answers map[core.MemberID][]byte, missed []core.MemberID) {
+func (p *Peers) callAll(ctx context.Context, q messages.Question) (answers map[core.MemberID][]byte, missed []core.MemberID) {
 	answers = map[core.MemberID][]byte{}
 	var mu sync.Mutex // guards answers and missed
 	var asked sync.WaitGroup

@@ -241,7 +241,7 @@ func (p *Peers) PublishTopic(message any) {
 	if p.Alone() {
 		return
 	}
-	p.publish(wire.Encode(message))
+	p.publish(messages.Encode(message))
 }
 
 // publish replaces this balancer's message on a topic, or buffers it until the port is bound.
@@ -289,7 +289,7 @@ func (p *Peers) receiveTopic(ctx context.Context, from core.Member, topic string
 		}
 		return
 	}
-	message, err := wire.Decode(topic, body)
+	message, err := messages.Decode(topic, body)
 	if err != nil {
 		p.o.Log.Warn("failed to decode a peer's message", "member", string(from.ID), "error", err)
 		return
@@ -306,7 +306,7 @@ func (p *Peers) receiveTopic(ctx context.Context, from core.Member, topic string
 // receiveLateTopic handles a topic of a member that has left. Only a balancer's last state still matters: without
 // it, an orderly stop looks like a crash, and a lent vote is lost.
 func (p *Peers) receiveLateTopic(ctx context.Context, from core.Member, topic string, body []byte) {
-	if wire.IsState(topic) && from.Roles&core.Balancer != 0 {
+	if messages.IsState(topic) && from.Roles&core.Balancer != 0 {
 		p.receiveTopic(ctx, from, topic, body)
 	}
 }

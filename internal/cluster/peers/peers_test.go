@@ -189,7 +189,7 @@ func TestUnusableEditsAreLoggedOnce(t *testing.T) {
 		}
 		return []byte("of a later version"), nil
 	}})
-	topic, body := wire.Encode(control.State{Edits: core.Digest{1}})
+	topic, body := messages.Encode(control.State{Edits: core.Digest{1}})
 	if err := other.PublishTopic(topic, body); err != nil {
 		t.Fatal(err)
 	}
@@ -263,7 +263,7 @@ func TestPeerFilesSurviveRestart(t *testing.T) {
 	keeps := func(o *Options) { o.Config.State = dir }
 	p := n.peer('a', keeps)
 	other := n.member('b', gossip.Options{Self: core.Member{Roles: core.Balancer}})
-	topic, body := wire.Encode(control.Lists{})
+	topic, body := messages.Encode(control.Lists{})
 	if err := other.PublishTopic(topic, body); err != nil {
 		t.Fatal(err)
 	}

@@ -30,11 +30,11 @@ func (p *Peers) collectTables(ctx context.Context, from core.MemberID) (e contro
 		maps.Copy(have, m.Tables)
 	}
 	for requests := 1; ; requests++ {
-		body, err := p.ask(ctx, from, wire.Question{Tables: &wire.Tables{Have: have}})
+		body, err := p.ask(ctx, from, messages.Question{Tables: &messages.Tables{Have: have}})
 		if err != nil {
 			return e, err
 		}
-		a, err := wire.DecodeAnswer(body)
+		a, err := messages.DecodeAnswer(body)
 		if err != nil {
 			return e, err
 		}
@@ -61,7 +61,7 @@ func (p *Peers) collectTables(ctx context.Context, from core.MemberID) (e contro
 
 // decode decodes a table that was sent either in full or as a delta against the table with digest
 // have, which is cached or was just fetched.
-func (p *Peers) decode(sent wire.EncodedTable, have core.Digest, fetched []*core.Table) (*core.Table, error) {
+func (p *Peers) decode(sent messages.EncodedTable, have core.Digest, fetched []*core.Table) (*core.Table, error) {
 	if !sent.Delta {
 		return place.Decode(sent.Bytes)
 	}
@@ -93,7 +93,7 @@ func (p *Peers) answerTables(have map[core.PoolID]core.Digest, limit int) ([]byt
 	if m == nil {
 		return nil, errors.New("no tables are installed yet")
 	}
-	body, err := wire.Answer{Manifest: m}.Encode()
+	body, err := messages.Answer{Manifest: m}.Encode()
 	if err != nil {
 		return nil, err
 	}
@@ -105,9 +105,9 @@ func (p *Peers) answerTables(have map[core.PoolID]core.Digest, limit int) ([]byt
 		size := len(body)
 		// Patch rejects a delta if the number of slots has changed.
 		if old := p.o.Tables.Get(have[id]); old != nil && old.Table.SlotBits == t.Table.SlotBits {
-			body = wire.EncodedTable{Delta: true, Bytes: place.Delta(old.Table, t.Table)}.Append(body)
+			body = messages.EncodedTable{Delta: true, Bytes: place.Delta(old.Table, t.Table)}.Append(body)
 		} else {
-			body = wire.EncodedTable{Bytes: t.Encode()}.Append(body)
+			body = messages.EncodedTable{Bytes: t.Encode()}.Append(body)
 		}
 		if i > 0 && len(body) > limit {
 			return body[:size], nil

@@ -15,11 +15,11 @@ import (
 )
 
 // requester returns a balancer whose requests to the member "b" go to answer.
-func requester(t *testing.T, answer func(wire.Question) ([]byte, error)) *Peers {
+func requester(t *testing.T, answer func(messages.Question) ([]byte, error)) *Peers {
 	n := newNetwork(t)
 	p := n.peer('a', nil)
 	n.join(p, n.member('b', gossip.Options{Self: core.Member{Roles: core.Balancer}, Answer: func(_ context.Context, _ core.MemberID, body []byte) ([]byte, error) {
-		q, err := wire.DecodeQuestion(body)
+		q, err := messages.DecodeQuestion(body)
 		if err != nil {
 			return nil, err
 		}
@@ -55,7 +55,7 @@ func TestTablesArriveInSeveralResponsesWhileTheyChange(t *testing.T) {
 	// After the first response, pool a is removed and pool b changes.
 	later := slices.Clone(tables[1:])
 	later[0] = place.Move(later[0], map[uint32]core.NodeRef{0: 1 - later[0].Row(0)[0]}, nil)
-	p := requester(t, func(q wire.Question) ([]byte, error) {
+	p := requester(t, func(q messages.Question) ([]byte, error) {
 		defer install(later)
 		return source.answerTables(q.Tables.Have, len(whole)-1)
 	})
@@ -85,7 +85,7 @@ func TestHistoriesArriveInPages(t *testing.T) {
 		pages[id] = page
 	}
 	for older, want := range map[bool][]moves.History{false: all, true: all[:2]} {
-		p := requester(t, func(q wire.Question) ([]byte, error) {
+		p := requester(t, func(q messages.Question) ([]byte, error) {
 			if older { // it ignores HistoryAfter
 				return pages[""], nil
 			}

@@ -53,7 +53,7 @@ func Answerer[Request any](f func(context.Context, Request) ([]byte, error)) Ans
 // panics if the name is invalid or in use.
 func (p *Peers) Register(t Topic) Sender {
 	valid := t.Name != "" && !strings.ContainsFunc(t.Name, func(r rune) bool { return r < 'a' || r > 'z' })
-	if !valid || wire.Reserved(t.Name) || p.topic(t.Name) != nil {
+	if !valid || messages.Reserved(t.Name) || p.topic(t.Name) != nil {
 		panic(fmt.Sprintf("peers: topic name %q is invalid or in use", t.Name))
 	}
 	p.topics = append(p.topics, t)
@@ -70,16 +70,16 @@ func (p *Peers) topic(name string) *Topic {
 
 // receiveDatagram handles a packet from another balancer. Gossip drops those from agents.
 func (p *Peers) receiveDatagram(ctx context.Context, from core.Incarnation, topic string, body []byte) {
-	if topic == wire.LoadsTopic {
+	if topic == messages.LoadsTopic {
 		p.receiveLoad(ctx, from, body)
 	} else if t := p.topic(topic); t != nil && t.Datagram != nil {
 		t.Datagram(from, body)
 	}
 }
 
-// answerTopic handles a question that has none of the fields of wire.Question.
+// answerTopic handles a question that has none of the fields of messages.Question.
 func (p *Peers) answerTopic(ctx context.Context, question []byte) ([]byte, error) {
-	q, err := wire.DecodeTopicQuestion(question)
+	q, err := messages.DecodeTopicQuestion(question)
 	if err != nil {
 		return nil, err
 	}
@@ -115,7 +115,7 @@ func (s Sender) Broadcast(body []byte) error {
 // Call sends a request as JSON to one member, and returns the response of its [Topic.Answer]. The error
 // matches [errors.ErrUnsupported] if the member does not know the topic.
 func (s Sender) Call(ctx context.Context, to core.MemberID, request any) ([]byte, error) {
-	question, err := wire.EncodeTopicQuestion(s.topic, request)
+	question, err := messages.EncodeTopicQuestion(s.topic, request)
 	if err != nil {
 		return nil, err
 	}

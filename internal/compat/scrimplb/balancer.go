@@ -188,7 +188,7 @@ func (b *Balancer) update(ctx context.Context, next *outcome) error {
 
 // list sends the balancer the nodes of each pool whose nodes have changed.
 func (b *Balancer) list(ctx context.Context, nodes map[core.ServiceID][]core.Node) error {
-	for _, l := range (&apps.Outcome{Nodes: nodes}).Listings(&apps.Outcome{Nodes: b.listed}) {
+	for _, l := range (&announcements.Outcome{Nodes: nodes}).Listings(&announcements.Outcome{Nodes: b.listed}) {
 		l.Source.Kind = "scrimplb"
 		if err := b.o.List(ctx, l); err != nil {
 			return err

@@ -100,7 +100,7 @@ type route struct {
 	rank  int      // highest first: exact names, then the longest wildcard, as in nginx
 }
 
-func routesOf(a apps.Application) (routes []route) {
+func routesOf(a announcements.Application) (routes []route) {
 	add := func(rank int, hosts ...string) {
 		routes = append(routes, route{fmt.Sprintf("%s.%d", a.Name, len(routes)), a.Name, hosts, rank})
 	}

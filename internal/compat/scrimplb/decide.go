@@ -27,14 +27,14 @@ const (
 
 // outcome holds the applications to serve. Each is named like its pool, with its port as a prefix.
 type outcome struct {
-	apps.Outcome
+	announcements.Outcome
 	ports map[core.ServiceID]uint16
 }
 
 // decide selects the applications to serve. The outcome is the same on all balancers that have the
 // same free ports. As in nginx, names and domains are scoped by port.
 func decide(peers []peer, isFree func(port uint16) bool) *outcome {
-	o := &outcome{apps.Outcome{Nodes: map[core.ServiceID][]core.Node{}}, map[core.ServiceID]uint16{}}
+	o := &outcome{announcements.Outcome{Nodes: map[core.ServiceID][]core.Node{}}, map[core.ServiceID]uint16{}}
 	byPort := map[uint16][]core.Announcer{}
 	for _, p := range peers {
 		member := core.Member{ID: core.MemberID(p.name), Addr: p.addr.String()}
@@ -42,12 +42,12 @@ func decide(peers []peer, isFree func(port uint16) bool) *outcome {
 			byPort[port] = append(byPort[port], core.Announcer{Member: member, Reachable: p.lost.IsZero(), Services: services})
 		}
 	}
-	anyName := apps.NewRules(&core.Config{Announced: []core.AnnounceRule{{Domains: []string{"*"}}}})
+	anyName := announcements.NewRules(&core.Config{Announced: []core.AnnounceRule{{Domains: []string{"*"}}}})
 	room := &limits{isFree: isFree}
 	httpsFirst := func(a, b uint16) int { return cmp.Compare(a-httpsPort, b-httpsPort) }
 	leftOut := 0
 	for _, room.port = range slices.SortedFunc(maps.Keys(byPort), httpsFirst) {
-		part := apps.Decide(anyName, room, byPort[room.port])
+		part := announcements.Decide(anyName, room, byPort[room.port])
 		o.Applications = append(o.Applications, part.Applications...)
 		for name, nodes := range part.Nodes {
 			o.Nodes[name] = nodes
@@ -97,7 +97,7 @@ func (p *peer) services() map[uint16][]core.Announcement {
 	return all
 }
 
-// limits is an apps.Checker that enforces the limits of nginx.
+// limits is an announcements.Checker that enforces the limits of nginx.
 type limits struct {
 	isFree           func(port uint16) bool
 	port             uint16 // the port currently being decided
@@ -114,7 +114,7 @@ func (*limits) Reach(domain, _ string) string {
 	return ""
 }
 
-func (l *limits) Add(a apps.Application) string {
+func (l *limits) Add(a announcements.Application) string {
 	servers := len(routesOf(a))
 	isNew := !slices.Contains(l.ports, l.port)
 	switch {

@@ -1,4 +1,4 @@
-package shadow
+package unreachable
 
 // This file decides whether one match covers another. order_features.go must agree with it.
 

@@ -1,4 +1,4 @@
-package shadow
+package unreachable
 
 // This file decides whether one path pattern covers another, if either is a regular expression. It finds
 // only the simple cases, and never reports a cover that does not hold.

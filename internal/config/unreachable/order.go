@@ -1,9 +1,9 @@
-// Package shadow finds routes that earlier routes make unreachable.
+// Package unreachable finds routes that earlier routes make unreachable.
 //
 // A route covers another only if the other has all of its features, such as a host, a literal segment
 // or a required header. Order therefore files each route in a trie under its features, and compares a
 // route only with those that are filed under a subset of its own.
-package shadow
+package unreachable
 
 import (
 	"cmp"

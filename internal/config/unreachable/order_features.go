@@ -1,4 +1,4 @@
-package shadow
+package unreachable
 
 // This file derives the features by which Order files and finds routes. If covers(a, b) holds, b must
 // offer all features of one alternative of each of a's requirements.

@@ -1,4 +1,4 @@
-package choices
+package keymemory
 
 import (
 	"encoding/binary"
@@ -22,10 +22,10 @@ type Batch struct {
 }
 
 // Len returns the number of choices in b.
-func (b Batch) Len() int { return len(b.entries) / choicetable.EntrySize }
+func (b Batch) Len() int { return len(b.entries) / keytable.EntrySize }
 
 // Encode returns Seq and the length of the pool's name as varints, followed by the name and the
-// entries. [choicetable.EntrySize] describes an entry.
+// entries. [keytable.EntrySize] describes an entry.
 func (b Batch) Encode() []byte {
 	out := binary.AppendUvarint(nil, b.Seq)
 	out = binary.AppendUvarint(out, uint64(len(b.Pool)))
@@ -42,7 +42,7 @@ func Decode(data []byte) (Batch, error) {
 	}
 	data = data[n:]
 	length, n := binary.Uvarint(data)
-	if n <= 0 || length > uint64(len(data)-n) || (len(data)-n-int(length))%choicetable.EntrySize != 0 {
+	if n <= 0 || length > uint64(len(data)-n) || (len(data)-n-int(length))%keytable.EntrySize != 0 {
 		return Batch{}, errBatch
 	}
 	data = data[n:]
@@ -51,7 +51,7 @@ func Decode(data []byte) (Batch, error) {
 
 // Split divides the choices of b into batches of at most 256 KiB.
 func (b Batch) Split() (parts []Batch) {
-	for entries := range slices.Chunk(b.entries, perPage*choicetable.EntrySize) {
+	for entries := range slices.Chunk(b.entries, perPage*keytable.EntrySize) {
 		parts = append(parts, Batch{Pool: b.Pool, entries: entries})
 	}
 	return parts

@@ -1,4 +1,4 @@
-package choices
+package keymemory
 
 import (
 	"roost/internal/core"
@@ -19,17 +19,17 @@ func (m Memory) PlacesByLoad(c Choice, setting core.NewKeys, now mono.Time) bool
 // Propose proposes a node for an unknown session, or with NoNode that it goes by the table. It returns
 // the first proposal for that key, which all its requests must follow.
 func (m Memory) Propose(k core.KeyHash, ref core.NodeRef) core.NodeRef {
-	tag := choicetable.NoTag
+	tag := keytable.NoTag
 	if ref != core.NoNode {
 		tag = m.node(ref).Tag
 	}
 	switch first := m.table.Propose(uint64(k), tag); first {
 	case tag:
 		return ref
-	case choicetable.NoTag:
+	case keytable.NoTag:
 		return core.NoNode
 	default:
-		return m.findNode(choicetable.Node{Tag: first})
+		return m.findNode(keytable.Node{Tag: first})
 	}
 }
 

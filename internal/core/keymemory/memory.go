@@ -1,9 +1,9 @@
-// Package choices remembers the node that each key of a pool last went to, for pools with the
+// Package keymemory remembers the node that each key of a pool last went to, for pools with the
 // setting remember, and keeps these choices equal on all balancers.
 //
 // Package pick reads and writes a [Memory] on the request path, without locks. A
 // [Sharer] sends the changed entries to the other balancers.
-package choices
+package keymemory
 
 import (
 	"sync/atomic"
@@ -16,8 +16,8 @@ import (
 
 // Memory gives access to the choices of one pool. It is safe for concurrent use.
 type Memory struct {
-	table  *choicetable.Table
-	life   choicetable.Lifetime
+	table  *keytable.Table
+	life   keytable.Lifetime
 	pool   core.PoolID
 	roster []core.RosterNode
 }
@@ -30,7 +30,7 @@ func Configure(live *core.PoolLive, lifetime time.Duration, inCluster bool, now 
 		live.Choices.Store(nil)
 		live.LackedChoices.Store(true)
 	case !has:
-		table := &choicetable.Table{Created: now}
+		table := &keytable.Table{Created: now}
 		if live.LackedChoices.Load() {
 			table.PlacesFrom = now.Add(lifetime)
 		}
@@ -61,7 +61,7 @@ func Of(p *core.PoolView) (_ Memory, ok bool) {
 		return Memory{}, false
 	}
 	table := p.Live.Choices.Load()
-	life := choicetable.Lifetime{Active: p.Settings.Remember, Kept: p.Settings.Remember, Sessions: p.KeepsSessions()}
+	life := keytable.Lifetime{Active: p.Settings.Remember, Kept: p.Settings.Remember, Sessions: p.KeepsSessions()}
 	if life.Sessions {
 		life.Kept = max(life.Kept, KeepIdleSessions)
 	}
@@ -162,18 +162,18 @@ func (m Memory) Offer(k core.KeyHash, ref core.NodeRef, now mono.Time) {
 // full memory evicts it first. A later Put or Learn of k undoes that.
 func (m Memory) Replaced(k core.KeyHash, now mono.Time) { m.table.Replaced(uint64(k), m.life, now) }
 
-func (m Memory) node(ref core.NodeRef) choicetable.Node {
-	return choicetable.Node{Tag: tagOf(m.roster[ref].ID), Hint: uint8(ref % choicetable.Hints)}
+func (m Memory) node(ref core.NodeRef) keytable.Node {
+	return keytable.Node{Tag: tagOf(m.roster[ref].ID), Hint: uint8(ref % keytable.Hints)}
 }
 
 // Unbind records that a key has no node. An entry remains, so that other balancers receive the change.
 func (m Memory) Unbind(k core.KeyHash, now mono.Time) {
-	m.table.Put(uint64(k), choicetable.Node{Tag: tagOf("")}, 0, m.life, now)
+	m.table.Put(uint64(k), keytable.Node{Tag: tagOf("")}, 0, m.life, now)
 }
 
-func (m Memory) findNode(n choicetable.Node) core.NodeRef {
+func (m Memory) findNode(n keytable.Node) core.NodeRef {
 	roster := m.roster
-	for ref := int(n.Hint); ref < len(roster); ref += choicetable.Hints {
+	for ref := int(n.Hint); ref < len(roster); ref += keytable.Hints {
 		if tagOf(roster[ref].ID) == n.Tag {
 			return core.NodeRef(ref)
 		}

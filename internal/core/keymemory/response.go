@@ -1,4 +1,4 @@
-package choices
+package keymemory
 
 import (
 	"bytes"
@@ -104,7 +104,7 @@ func (s *Sharer) sentKeys(pool core.PoolID, seqs []uint64) (keys []core.KeyHash,
 func (b Batch) keys() []core.KeyHash {
 	keys := make([]core.KeyHash, b.Len())
 	for i := range keys {
-		keys[i] = core.KeyHash(choicetable.KeyOf(b.entries[i*choicetable.EntrySize:]))
+		keys[i] = core.KeyHash(keytable.KeyOf(b.entries[i*keytable.EntrySize:]))
 	}
 	return keys
 }

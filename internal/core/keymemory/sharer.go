@@ -1,4 +1,4 @@
-package choices
+package keymemory
 
 import (
 	"maps"
@@ -94,7 +94,7 @@ type peer struct {
 
 // link is the state of receiving one pool's choices from one peer.
 type link struct {
-	table *choicetable.Table // the table that has received the choices
+	table *keytable.Table // the table that has received the choices
 
 	fetched    bool            // a fetch has reached its last page
 	have       uint64          // all updates up to this one are merged
@@ -203,7 +203,7 @@ func (s *Sharer) appendUpdates(updates []Batch, m Memory, now mono.Time) []Batch
 	if s.seqs == nil {
 		s.seqs = map[core.PoolID]uint64{}
 	}
-	for entries := range slices.Chunk(m.table.TakeUnsent(now), perUpdate*choicetable.EntrySize) {
+	for entries := range slices.Chunk(m.table.TakeUnsent(now), perUpdate*keytable.EntrySize) {
 		s.seqs[m.pool]++
 		b := Batch{Pool: m.pool, Seq: s.seqs[m.pool], entries: entries}
 		updates = append(updates, b)

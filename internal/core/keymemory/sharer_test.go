@@ -1,4 +1,4 @@
-package choices
+package keymemory
 
 import (
 	"math/rand/v2"

@@ -73,15 +73,15 @@ func Run(ctx context.Context, o Options) error {
 			}
 		}
 		replace(outcomes.announced, up)
-		return cluster.PublishTopic(wire.Encode(message))
+		return cluster.PublishTopic(messages.Encode(message))
 	}
 	outcomes.ask = func(ctx context.Context, balancer core.MemberID) ([]byte, error) {
-		return cluster.Call(ctx, balancer, wire.Question{Announced: true}.Encode())
+		return cluster.Call(ctx, balancer, messages.Question{Announced: true}.Encode())
 	}
 	parts.Go(func() { outcomes.run(running) })
 	parts.Go(func() { a.run(running, files, ctx.Done()) })
 	parts.Go(func() {
-		reportMemory(running, &o, func(r []core.MemoryReport) error { return cluster.PublishTopic(wire.Encode(r)) })
+		reportMemory(running, &o, func(r []core.MemoryReport) error { return cluster.PublishTopic(messages.Encode(r)) })
 	})
 
 	err = announceNodes(running, cluster, &o, ctx.Done())
@@ -109,7 +109,7 @@ func announceNodes(ctx context.Context, cluster *gossip.Cluster, o *Options, lea
 	err := listNodes(cluster, o, []core.Hold{{Kind: core.Draining, Cause: core.CauseAgent, Since: core.Stamp{Wall: now, By: o.Gossip.Member}}})
 	// Leaving makes balancers drop the nodes when the agent exits. Send it now, because a message
 	// sent at exit could be lost.
-	err = errors.Join(err, cluster.PublishTopic(wire.Encode(control.State{Leaving: true})))
+	err = errors.Join(err, cluster.PublishTopic(messages.Encode(control.State{Leaving: true})))
 	select {
 	case <-ctx.Done():
 	case <-time.After(o.Drain):
@@ -127,5 +127,5 @@ func listNodes(cluster *gossip.Cluster, o *Options, holds []core.Hold) error {
 		}
 		lists.Listings = []core.Listing{{Source: core.Source{Kind: "agent", From: o.Gossip.Member}, Pool: o.Pool, Nodes: nodes}}
 	}
-	return cluster.PublishTopic(wire.Encode(lists))
+	return cluster.PublishTopic(messages.Encode(lists))
 }

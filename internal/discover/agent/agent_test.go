@@ -25,7 +25,7 @@ func TestNodesAreAnnouncedThenDrainedThenRemoved(t *testing.T) {
 	runCtx, stopBalancer := context.WithCancel(t.Context())
 	balancer, err := gossip.New(gossip.Options{Self: core.Member{ID: "lb", Incarnation: core.Incarnation{1}, Roles: core.Balancer}, Cluster: "test",
 		Bind: "127.0.0.1:0", Keys: [][]byte{key}, OnTopic: func(_ core.Member, topic string, body []byte) {
-			if msg, err := wire.Decode(topic, body); err == nil && msg != nil {
+			if msg, err := messages.Decode(topic, body); err == nil && msg != nil {
 				received <- msg
 			}
 		}})

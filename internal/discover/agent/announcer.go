@@ -267,7 +267,7 @@ func (a *announcer) announce() {
 			one.Draining = s.draining.UnixNano()
 		}
 		if s.Token != nil {
-			one.Signature = apps.Sign(&one, a.o.Cluster, s.Token)
+			one.Signature = announcements.Sign(&one, a.o.Cluster, s.Token)
 		}
 		all = append(all, one)
 	}

@@ -124,8 +124,8 @@ func (f *files) read() reading {
 		}
 		good[name] = services
 		for _, s := range services {
-			if len(r.services) == apps.MaxServices {
-				mistake(name, fmt.Sprintf("an agent can have at most %d services", apps.MaxServices))
+			if len(r.services) == announcements.MaxServices {
+				mistake(name, fmt.Sprintf("an agent can have at most %d services", announcements.MaxServices))
 				break
 			}
 			if slices.ContainsFunc(r.services, func(o config.AgentService) bool { return conflicts(&o, &s) }) {

@@ -35,7 +35,7 @@ func join(ctx context.Context, o *Options, members func([]core.Member)) (_ *goss
 	}
 	var cluster *gossip.Cluster
 	member.OnTopic = func(from core.Member, topic string, body []byte) {
-		if wire.IsLeaving(topic, body) {
+		if messages.IsLeaving(topic, body) {
 			cluster.Retire(from.Incarnation)
 		}
 	}

@@ -1,4 +1,4 @@
-package apps
+package announcements
 
 import (
 	"crypto/hmac"

@@ -82,7 +82,7 @@
 //
 // # A group that moves
 //
-//  1. Each loop of the engine scans its long connections, and package census counts them by slot.
+//  1. Each loop of the engine scans its long connections, and package conncount counts them by slot.
 //     Balancers exchange these counts by gossip.
 //  2. The leader gets the next step from package moves, and [place.Move] builds the next table,
 //     which takes effect like any other.

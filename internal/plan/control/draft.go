@@ -71,7 +71,7 @@ func (w *World) fork(now mono.Time, c core.Change) *fork {
 	}
 	view := p.view
 	f.starting = view.Starting()
-	if m, ok := choices.Of(&view); ok {
+	if m, ok := keymemory.Of(&view); ok {
 		f.remembered = func(k core.KeyHash) core.NodeID {
 			if c := m.Get(k, now); c.Node != core.NoNode {
 				return view.Nodes[c.Node].ID

@@ -97,7 +97,7 @@ func (w *World) assignPools(now mono.Time, confs []core.Pool) {
 		}
 		delete(unused, confs[i].ID)
 		p.configure(&confs[i])
-		choices.Configure(p.live, p.conf.Settings.Remember, w.cluster.self.ID != "", now)
+		keymemory.Configure(p.live, p.conf.Settings.Remember, w.cluster.self.ID != "", now)
 		w.pools[i] = p
 		w.poolsByID[p.conf.ID] = p
 	}
@@ -388,7 +388,7 @@ func (p *pool) retire() {
 	p.facts = nil
 	p.mover = nil
 	p.rollout = rollout.State{}
-	choices.Configure(p.live, 0, false, 0)
+	keymemory.Configure(p.live, 0, false, 0)
 	p.dropUnusedNodes()
 }
 

@@ -62,7 +62,7 @@ func (p *pool) settleNewcomers(now mono.Time) {
 	if p.view.Table == nil || !p.view.KeepsSessions() {
 		return
 	}
-	if m, ok := choices.Of(&p.view); ok {
+	if m, ok := keymemory.Of(&p.view); ok {
 		p.rollout = p.rollout.Settle(func(within time.Duration) map[core.NodeID]int { return m.Count(within, now) }, now)
 	}
 }

@@ -52,7 +52,7 @@ func withSlowStart(p *core.Pool) { p.Health.SlowStart = 10 * time.Second }
 
 func (s *stage) putSession(k core.KeyHash, ref core.NodeRef) {
 	s.t.Helper()
-	memory, ok := choices.Of(s.pool())
+	memory, ok := keymemory.Of(s.pool())
 	if !ok {
 		s.t.Fatal("the pool has no memory of sessions")
 	}

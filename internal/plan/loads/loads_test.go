@@ -81,7 +81,7 @@ func (c *cluster) pass(d time.Duration) {
 		c.now = c.now.Add(loads.TickEvery)
 		for _, from := range c.all {
 			for _, r := range from.Tick(c.now, true) {
-				c.send(from, wire.EncodeLoads(r))
+				c.send(from, messages.EncodeLoads(r))
 			}
 		}
 	}
@@ -89,7 +89,7 @@ func (c *cluster) pass(d time.Duration) {
 
 func (c *cluster) send(from *balancer, packet []byte) {
 	c.packets = append(c.packets, len(packet))
-	r, err := wire.DecodeLoads(packet)
+	r, err := messages.DecodeLoads(packet)
 	if err != nil {
 		c.t.Fatal(err)
 	}

@@ -13,7 +13,7 @@ const (
 	// staleAfter is how long a report is valid. It tolerates the loss of one or two reports.
 	staleAfter = 3500 * time.Millisecond
 
-	// maxReport is the maximum size of a Report as encoded by package wire, chosen so that it fits
+	// maxReport is the maximum size of a Report as encoded by package messages, chosen so that it fits
 	// in a packet. Each node takes one byte.
 	maxReport = 1100
 	partBytes = 17

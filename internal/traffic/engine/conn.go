@@ -1,4 +1,4 @@
-package reactor
+package engine
 
 import (
 	"net/netip"
@@ -67,7 +67,7 @@ type conn struct {
 	clientPort uint16
 	discarded  int32 // bytes discarded while lingering; while peeking, the proxy.SearchCost
 
-	inflow, outflow flow.Meter // see conn_flow.go
+	inflow, outflow sockbuf.Meter // see conn_flow.go
 	sizing          sizing
 	roundTripMillis uint8 // while on probation
 	unwatched       uint8 // bytes written since the last watchMemory, in units of 256
@@ -401,7 +401,7 @@ func (l *loop) closeWith(c *conn, closeFD func(int32)) {
 // release frees a connection whose socket is closed.
 func (l *loop) release(c *conn) {
 	if c.accounting != notWatched {
-		l.transfers.changed += int64(flow.Slow.Buffer())
+		l.transfers.changed += int64(sockbuf.Slow.Buffer())
 	}
 	if c.sizing == largeBuffer {
 		l.engine.largeBuffers.Add(-1)

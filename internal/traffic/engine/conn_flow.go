@@ -1,4 +1,4 @@
-package reactor
+package engine
 
 import (
 	"math"
@@ -8,7 +8,7 @@ import (
 	"roost/internal/traffic/engine/sockbuf"
 )
 
-// This file applies the levels of package flow to sockets. A slow transfer thus holds one default receive buffer, a
+// This file applies the levels of package sockbuf to sockets. A slow transfer thus holds one default receive buffer, a
 // piece in this process, and little more than a piece in the socket to which it is sent.
 
 // sizing states what decides the size of a socket's receive buffer.
@@ -33,7 +33,7 @@ const probationTime = 500 * time.Millisecond
 // readLimit returns the most that one read may take from c's socket.
 func (c *conn) readLimit() int {
 	if !c.inflow.Begun() {
-		return flow.FirstBytes
+		return sockbuf.FirstBytes
 	}
 	return c.inflow.Level.Piece()
 }
@@ -41,7 +41,7 @@ func (c *conn) readLimit() int {
 // beforeRead lowers the level of a socket that has been read slowly. Its buffer can shrink only while it is full.
 func (l *loop) beforeRead(c *conn) {
 	m := &c.inflow
-	if m.Level == flow.Slow {
+	if m.Level == sockbuf.Slow {
 		return
 	}
 	want := m.Add(0, l.now)
@@ -66,7 +66,7 @@ func (l *loop) noteRead(c *conn, n int, emptied bool) {
 	}
 	if c.sizing == awaitingMemory && l.fitsDefaultBuffers() {
 		c.sizing = byLevel
-		l.kernel.GrowReceiveBuffer(c.fd, flow.Slow.Buffer())
+		l.kernel.GrowReceiveBuffer(c.fd, sockbuf.Slow.Buffer())
 	}
 	if want := m.Add(n, l.now); want > m.Level && l.mayGrow(want) {
 		m.Level = want
@@ -75,7 +75,7 @@ func (l *loop) noteRead(c *conn, n int, emptied bool) {
 			l.kernel.GrowReceiveBuffer(c.fd, want.Buffer())
 		}
 	}
-	if c.sizing == onProbation && l.mayGrow(flow.Slow) {
+	if c.sizing == onProbation && l.mayGrow(sockbuf.Slow) {
 		l.checkProbation(c, emptied)
 	}
 }
@@ -85,14 +85,14 @@ func (l *loop) checkProbation(c *conn, emptied bool) {
 		roundTrip := time.Duration(c.roundTripMillis) * time.Millisecond
 		return emptied && l.now.Sub(c.created) >= probationTime && c.inflow.FillsWindow(buffer, roundTrip)
 	}
-	needsMore := c.inflow.Level > flow.Slow || limitsRate(flow.Slow.Buffer())
+	needsMore := c.inflow.Level > sockbuf.Slow || limitsRate(sockbuf.Slow.Buffer())
 	switch {
-	case needsMore && l.mayGrow(flow.Fast):
+	case needsMore && l.mayGrow(sockbuf.Fast):
 		// The kernel grows a buffer only after a new record of bytes in a round trip, so make room for one.
-		l.kernel.GrowReceiveBuffer(c.fd, flow.Fast.Buffer())
+		l.kernel.GrowReceiveBuffer(c.fd, sockbuf.Fast.Buffer())
 		l.leaveToKernel(c)
 	case limitsRate(kernel.SmallBuffer):
-		l.kernel.GrowReceiveBuffer(c.fd, flow.Slow.Buffer())
+		l.kernel.GrowReceiveBuffer(c.fd, sockbuf.Slow.Buffer())
 	}
 }
 
@@ -110,12 +110,12 @@ func (l *loop) beginInflow(c *conn) {
 		return
 	}
 	if !tight {
-		l.kernel.GrowReceiveBuffer(c.fd, flow.Slow.Buffer()) // it may have started small
+		l.kernel.GrowReceiveBuffer(c.fd, sockbuf.Slow.Buffer()) // it may have started small
 	}
 	switch {
-	case roundTrip < flow.Distant && tight:
+	case roundTrip < sockbuf.Distant && tight:
 		c.sizing = awaitingMemory
-	case roundTrip < flow.Distant:
+	case roundTrip < sockbuf.Distant:
 		c.sizing = byLevel
 	case tight || l.transfersCompete():
 		c.sizing = onProbation
@@ -187,8 +187,8 @@ func (st *stream) hasSlowReader() bool {
 	if st.conn.toNode {
 		reader = st.conn.client()
 	}
-	if reader == nil || reader.socket() == nil || st.session.roundTrip >= flow.Distant {
+	if reader == nil || reader.socket() == nil || st.session.roundTrip >= sockbuf.Distant {
 		return false
 	}
-	return reader.socket().outflow.Level == flow.Slow
+	return reader.socket().outflow.Level == sockbuf.Slow
 }

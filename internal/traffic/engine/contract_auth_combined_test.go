@@ -1,4 +1,4 @@
-package reactor_test
+package engine_test
 
 // These tests combine forward auth with the other features of pools and listeners.
 

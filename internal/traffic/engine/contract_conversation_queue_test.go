@@ -1,4 +1,4 @@
-package reactor_test
+package engine_test
 
 import (
 	"bufio"
@@ -23,7 +23,7 @@ func (engine subject) startConversations(t *testing.T, change func(*Setup), node
 		s.Pool.Keeps = core.KeepsConversations
 		s.Pool.Remember = time.Minute
 		s.Pool.RetryOn503 = core.RetryIdempotent
-		s.Edit = func(snap *core.Snapshot) { choices.Configure(snap.Pools[0].Live, time.Minute, false, 0) }
+		s.Edit = func(snap *core.Snapshot) { keymemory.Configure(snap.Pools[0].Live, time.Minute, false, 0) }
 		change(s)
 	}, nodes...)
 	return p, &p.Snap.Load().Pools[0]
@@ -48,7 +48,7 @@ func sendTurn(p *proxy, conversation, body string) *bufio.Reader {
 
 // fillFirstNode sends a slow turn of another conversation of the first node.
 func fillFirstNode(t *testing.T, p *proxy, pool *core.PoolView) *bufio.Reader {
-	memory, _ := choices.Of(pool)
+	memory, _ := keymemory.Of(pool)
 	memory.Put(pool.Table.Hash.Sum([]byte("/b")), 0, 0, mono.Now())
 	slow := sendTurn(p, "b", "slow")
 	waittest.For(t, "the first node is full", func() bool { return pool.Nodes[0].Live.InFlight.Load() == 1 })

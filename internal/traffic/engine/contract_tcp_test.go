@@ -1,4 +1,4 @@
-package reactor_test
+package engine_test
 
 import (
 	"bufio"

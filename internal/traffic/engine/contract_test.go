@@ -1,4 +1,4 @@
-package reactor_test
+package engine_test
 
 import (
 	"go/parser"
@@ -19,7 +19,7 @@ import (
 //
 //	go test -run 'TestContract$/TestBodiesGoBothWays' ./internal/traffic/engine
 //
-// The cases cannot see the engine's buffers, idle connections or clocks. The tests in package reactor cover those, and everything
+// The cases cannot see the engine's buffers, idle connections or clocks. The tests in package engine cover those, and everything
 // that needs minutes or addresses of other machines, on a kernel in memory.
 
 func TestContract(t *testing.T) {
@@ -27,12 +27,12 @@ func TestContract(t *testing.T) {
 		t.Skip("outside Linux the default is poll, which TestContractOnPoll covers")
 	}
 	t.Parallel()
-	runContract(t, reactor.OpenDefault)
+	runContract(t, engine.OpenDefault)
 }
 
 func TestContractOnPoll(t *testing.T) {
 	t.Parallel()
-	runContract(t, reactor.OpenOnPoll)
+	runContract(t, engine.OpenOnPoll)
 }
 
 // With 16 loops, the clients of most cases each have a loop of their own.
@@ -41,7 +41,7 @@ func TestContractWith16Loops(t *testing.T) {
 		t.Skip("repeats TestContract")
 	}
 	t.Parallel()
-	runContract(t, reactor.OpenWith16Loops)
+	runContract(t, engine.OpenWith16Loops)
 }
 
 // A case that used the engine's parsers would share their bugs.

@@ -1,4 +1,4 @@
-// Package reactor is the proxy engine. It runs one event loop per core, on epoll or poll(2). Each
+// Package engine is the proxy engine. It runs one event loop per core, on epoll or poll(2). Each
 // loop owns its connections, so their state needs no locks, and a request allocates no memory.
 // Package h1 parses requests, and package proxy decides how to handle them. An HTTP/2 stream is
 // represented as a connection without a socket (h2_stream.go) and takes the same code path as
@@ -41,4 +41,4 @@
 //     after a recovered panic.
 //
 // rejectTCP resets a raw connection that gets no node, before it has become a tunnel.
-package reactor
+package engine

@@ -1,4 +1,4 @@
-package reactor
+package engine
 
 import (
 	"cmp"
@@ -40,13 +40,13 @@ type Options struct {
 	// Freed, if not nil, is called by a loop that has dropped at least that many bytes of memory. It
 	// must not block.
 	Freed    func(bytes int)
-	Warm     *warm.Tracker // records where keys are served; may be nil
-	Rates    *rate.Limiter // enforces rate limits; may be nil
-	Recaller Recaller      // may be nil
-	Resolver Resolver      // nil means the system's resolver
-	Log      *slog.Logger  // nil discards the log
-	Clock    mono.Clock    // nil means mono.Read
-	Loops    int           // number of event loops; at least 1
+	Warm     *hitrate.Tracker // records where keys are served; may be nil
+	Rates    *rate.Limiter    // enforces rate limits; may be nil
+	Recaller Recaller         // may be nil
+	Resolver Resolver         // nil means the system's resolver
+	Log      *slog.Logger     // nil discards the log
+	Clock    mono.Clock       // nil means mono.Read
+	Loops    int              // number of event loops; at least 1
 	// Passwords verifies the credentials for basic auth. It may be nil if no route has that.
 	Passwords *basicauth.Checker
 	// The capacity of Permits limits how many TLS handshakes may use the CPU at once. Nil means 1.

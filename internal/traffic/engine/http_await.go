@@ -1,4 +1,4 @@
-package reactor
+package engine
 
 // suspend makes an exchange wait in phase p for a result from another goroutine. The client is not
 // read meanwhile. The wait has no timer, so the result must come within a limited time.

@@ -1,6 +1,6 @@
 //go:build linux
 
-package reactor
+package engine
 
 import (
 	"net/netip"
@@ -112,7 +112,7 @@ func benchmarkExchange(b *testing.B, clients int32) {
 	var snap atomic.Pointer[core.Snapshot]
 	snap.Store(enginetest.Snapshot(&set, "192.0.2.11:80", "192.0.2.12:80", "192.0.2.13:80", "192.0.2.14:80"))
 	served := 0
-	e, err := newEngine(Options{Snapshot: &snap, Warm: warm.New(), Record: func(*core.Record) { served++ }}, func() (kernel.Kernel, error) { return p, nil })
+	e, err := newEngine(Options{Snapshot: &snap, Warm: hitrate.New(), Record: func(*core.Record) { served++ }}, func() (kernel.Kernel, error) { return p, nil })
 	if err != nil {
 		b.Fatal(err)
 	}

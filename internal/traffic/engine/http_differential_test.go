@@ -1,6 +1,6 @@
 //go:build linux
 
-package reactor
+package engine
 
 import (
 	"os"
@@ -15,9 +15,9 @@ import (
 // however they are split, and the node must see no request that the client did not send.
 func FuzzDifferential(f *testing.F) {
 	var addrs []string
-	var nodes []*differ.Node
+	var nodes []*difftest.Node
 	for _, open := range []enginetest.Open{openOnPoll, open} {
-		n, err := differ.Listen()
+		n, err := difftest.Listen()
 		if err != nil {
 			f.Fatal(err)
 		}
@@ -34,12 +34,12 @@ func FuzzDifferential(f *testing.F) {
 		if err != nil {
 			f.Fatal(err)
 		}
-		cases, err := differ.Corpus(string(text))
+		cases, err := difftest.Corpus(string(text))
 		if err != nil {
 			f.Fatal(err)
 		}
 		for _, c := range cases {
-			var a differ.Answer
+			var a difftest.Answer
 			if len(c.Answers) > 0 {
 				a = c.Answers[0]
 			}
@@ -50,14 +50,14 @@ func FuzzDifferential(f *testing.F) {
 		if len(request) > 8<<10 || len(answer) > 8<<10 {
 			return
 		}
-		a := differ.Answer{Text: answer, After: differ.After(after % 3)}
+		a := difftest.Answer{Text: answer, After: difftest.After(after % 3)}
 		switch {
 		case a.Complete(request):
-			a.After = differ.Stays // a close would race with the next request
-		case a.After == differ.Stays:
-			a.After = differ.Ends // otherwise the incomplete response would hang
+			a.After = difftest.Stays // a close would race with the next request
+		case a.After == difftest.Stays:
+			a.After = difftest.Ends // otherwise the incomplete response would hang
 		}
-		c := &differ.Case{Steps: []differ.Step{{Text: request}}, Answers: []differ.Answer{a}, HalfClose: after&8 != 0}
+		c := &difftest.Case{Steps: []difftest.Step{{Text: request}}, Answers: []difftest.Answer{a}, HalfClose: after&8 != 0}
 		whole := run(t, addrs[0], nodes[0], c)
 		for i, addr := range addrs {
 			if got := run(t, addr, nodes[i], c); got != whole {
@@ -72,8 +72,8 @@ func FuzzDifferential(f *testing.F) {
 	})
 }
 
-func run(t *testing.T, addr string, n *differ.Node, c *differ.Case) string {
-	m, err := differ.Run(addr, n, c)
+func run(t *testing.T, addr string, n *difftest.Node, c *difftest.Case) string {
+	m, err := difftest.Run(addr, n, c)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -1,6 +1,6 @@
 //go:build linux
 
-package reactor
+package engine
 
 import (
 	"fmt"
@@ -31,7 +31,7 @@ func newRememberingLoop(t *testing.T, remember time.Duration) rememberingLoop {
 		s.pool.BodyTimeout = time.Hour
 		s.listener.BodyTimeout = time.Hour
 	})
-	choices.Configure(s.snap.Load().Pools[0].Live, remember, false, mono.Of(s.kernel.now))
+	keymemory.Configure(s.snap.Load().Pools[0].Live, remember, false, mono.Of(s.kernel.now))
 	return rememberingLoop{s}
 }
 
@@ -46,7 +46,7 @@ func (s rememberingLoop) resume(request string) *fakeFD {
 func (s rememberingLoop) wantInUse(when string, want int) {
 	s.t.Helper()
 	pool := &s.snap.Load().Pools[0]
-	m, _ := choices.Of(pool)
+	m, _ := keymemory.Of(pool)
 	if got := m.Count(pool.Settings.Remember, mono.Of(s.kernel.now))[pool.Nodes[0].ID]; got != want {
 		s.t.Fatalf("%s: %d sessions are in use, want %d", when, got, want)
 	}

@@ -1,6 +1,6 @@
 //go:build linux
 
-package reactor
+package engine
 
 import (
 	"cmp"
@@ -46,7 +46,7 @@ func phaseCases() map[phase]phaseCase {
 		s.pool.Settings.Keeps = core.KeepsSessions
 		s.pool.Settings.Remember = time.Hour
 		s.pool.Seal()
-		choices.Configure(s.pool.Live, time.Hour, true, 0)
+		keymemory.Configure(s.pool.Live, time.Hour, true, 0)
 		s.loop.engine.opts.Recaller = silentBalancers{}
 	}
 	connectTimeout := func(s waitLoop) {
@@ -118,7 +118,7 @@ func phaseCases() map[phase]phaseCase {
 			s.loop.engine.opts.Passwords = basicauth.New(basicauth.Options{Log: slog.New(slog.DiscardHandler), Workers: 1})
 			s.loop.engine.opts.Passwords.Load([]string{users})
 		}},
-		// A recall has its own deadline, which the tests of package remember cover.
+		// A recall has its own deadline, which the tests of package keysync cover.
 		phaseRecall: {request: withCookie("new"), after: noTimeout, prepare: keyInCookie},
 		// The lookup has its own deadline, which the tests of package lookup cover.
 		phaseKeyLookup: {after: noTimeout, prepare: func(s waitLoop) {

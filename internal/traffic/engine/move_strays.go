@@ -1,4 +1,4 @@
-package reactor
+package engine
 
 import (
 	"slices"
@@ -72,7 +72,7 @@ func newStraySearch(host strayHost, conns *slab, lists map[*core.Live]*longList)
 
 type poolSearch struct {
 	view    *core.PoolView
-	counter *census.Counter
+	counter *conncount.Counter
 	queue   *strayQueue // nil until a stray is found
 }
 
@@ -158,7 +158,7 @@ func (s *straySearch) beginPool(view *core.PoolView) {
 	if len(refs) == 0 {
 		return
 	}
-	pool := &poolSearch{view: view, counter: census.Begin(view.Table, s.lastCount(view.ID))}
+	pool := &poolSearch{view: view, counter: conncount.Begin(view.Table, s.lastCount(view.ID))}
 	s.pools = append(s.pools, pool)
 	for ref := range view.Nodes {
 		if n := &view.Nodes[ref]; s.lists[n.Live] != nil {

@@ -1,4 +1,4 @@
-package reactor
+package engine
 
 import (
 	"context"
@@ -111,7 +111,7 @@ func (b *bridge) rawConn() net.Conn {
 }
 
 func (b *bridge) unacked(reported bool) (unacked bool) {
-	b.control(func(fd int) { unacked = ack.Unacked(fd, reported) })
+	b.control(func(fd int) { unacked = tcpack.Unacked(fd, reported) })
 	return unacked
 }
 

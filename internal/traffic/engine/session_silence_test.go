@@ -1,6 +1,6 @@
 //go:build linux
 
-package reactor
+package engine
 
 import (
 	"strings"
@@ -25,7 +25,7 @@ func newLoopWithSession(t *testing.T, change func(*setup), nodes ...string) *tes
 	}, nodes...)
 	pool := &s.snap.Load().Pools[0]
 	now := mono.Of(s.kernel.now)
-	choices.Configure(pool.Live, time.Hour, false, now)
+	keymemory.Configure(pool.Live, time.Hour, false, now)
 	pick.Bind(pool, pool.Table.Hash.Sum([]byte("/k")), 0, now)
 	return s
 }

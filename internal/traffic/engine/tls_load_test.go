@@ -1,6 +1,6 @@
 //go:build linux && !race
 
-package reactor
+package engine
 
 import (
 	"math"

@@ -1,4 +1,4 @@
-package reactor
+package engine
 
 import (
 	"errors"
@@ -299,7 +299,7 @@ func (l *loop) shedTransfer(client *conn) {
 }
 
 // mayGrow reports whether a socket may get the buffers of a higher level.
-func (l *loop) mayGrow(to flow.Level) bool {
+func (l *loop) mayGrow(to sockbuf.Level) bool {
 	total := l.engine.opts.TotalMemory
 	return total == 0 || (int64(to.Buffer()) <= total/128 && !l.engine.transfersTight.Load())
 }
@@ -311,14 +311,14 @@ func (l *loop) dialsSmall(d *dialing) bool {
 	if d.tunnel != nil {
 		awaited = l.engine.descriptors.open.Load() / 2
 	}
-	return !d.http2 && !l.fitsInAQuarter(awaited, flow.Slow.Buffer())
+	return !d.http2 && !l.fitsInAQuarter(awaited, sockbuf.Slow.Buffer())
 }
 
 // fitsDefaultBuffers reports whether a receive buffer that has stayed small may get the default size. It also counts the
 // transfers, because a measurement sees such buffers only once they have filled.
 func (l *loop) fitsDefaultBuffers() bool {
 	transfers := int64(len(l.transfers.watched) * len(l.engine.loops))
-	return !l.engine.transfersTight.Load() && l.fitsInAQuarter(transfers, flow.Slow.Buffer())
+	return !l.engine.transfersTight.Load() && l.fitsInAQuarter(transfers, sockbuf.Slow.Buffer())
 }
 
 // transfersCompete reports whether there are too many transfers to let the kernel size their buffers.

@@ -1,4 +1,4 @@
-package reactor
+package engine
 
 import (
 	"bytes"
@@ -39,19 +39,19 @@ func (s *testLoop) readMore(client, node *fakeFD, n int) {
 func TestBuffersFollowTheRateOfTheClient(t *testing.T) {
 	s := newTestLoop(t, allowStalls, "10.0.0.1:80")
 	client, node := s.stalledDownload(longHead, 0)
-	want := func(when string, level flow.Level) {
+	want := func(when string, level sockbuf.Level) {
 		t.Helper()
 		if !node.locked || node.receiveBuffer != level.Buffer() || client.unsentLimit != level.Piece() {
 			t.Errorf("%s: locked %v, receive buffer %d, unsent limit %d; want true, %d, %d",
 				when, node.locked, node.receiveBuffer, client.unsentLimit, level.Buffer(), level.Piece())
 		}
 	}
-	want("stalled", flow.Slow)
+	want("stalled", sockbuf.Slow)
 	s.readMore(client, node, 1500<<10)
-	want("fast", flow.Fast)
+	want("fast", sockbuf.Fast)
 	s.run(10*time.Second, func() {})
 	s.readMore(client, node, 300<<10)
-	want("slow again", flow.Slow)
+	want("slow again", sockbuf.Slow)
 }
 
 func TestDistantNodeIsLeftToTheKernelUnlessTransfersCompete(t *testing.T) {
@@ -217,8 +217,8 @@ func TestNearNodeGetsItsBufferOnceMemoryIsNoLongerTight(t *testing.T) {
 		other.receiveReset()
 	}
 	s.run(time.Second, nil)
-	if s.readMore(client, node, 64<<10); node.receiveBuffer != flow.Slow.Buffer() {
-		t.Errorf("after the others have left, the receive buffer is %d, want %d", node.receiveBuffer, flow.Slow.Buffer())
+	if s.readMore(client, node, 64<<10); node.receiveBuffer != sockbuf.Slow.Buffer() {
+		t.Errorf("after the others have left, the receive buffer is %d, want %d", node.receiveBuffer, sockbuf.Slow.Buffer())
 	}
 }
 

@@ -1,6 +1,6 @@
 //go:build linux
 
-package reactor
+package engine
 
 import (
 	"testing"
@@ -12,7 +12,7 @@ import (
 
 func TestAKeyIsWarmWhileItHasAConnection(t *testing.T) {
 	s := newTestLoop(t, nil, "192.0.2.1:80")
-	tracker := warm.New()
+	tracker := hitrate.New()
 	s.loop.engine.opts.Warm = tracker
 	const upgrade = "Connection: Upgrade\r\nUpgrade: websocket\r\n\r\n"
 	s.client(1<<20, "GET /room HTTP/1.1\r\nHost: a\r\n"+upgrade)
@@ -25,7 +25,7 @@ func TestAKeyIsWarmWhileItHasAConnection(t *testing.T) {
 		tracker.Collect(s.snap.Load(), s.loop.now)
 	}
 	pool := &s.snap.Load().Pools[0]
-	if counts, r := tracker.Counts(pool.ID), tracker.Report(pool, s.loop.now); counts != (warm.Counts{First: 2, FirstHome: 2}) || r.Nodes[0].Warm != 1 {
+	if counts, r := tracker.Counts(pool.ID), tracker.Report(pool, s.loop.now); counts != (hitrate.Counts{First: 2, FirstHome: 2}) || r.Nodes[0].Warm != 1 {
 		t.Errorf("Counts = %+v, Report = %+v; want two first requests, and only the WebSocket's key still warm", counts, r)
 	}
 }

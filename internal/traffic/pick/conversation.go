@@ -88,7 +88,7 @@ func (conv *conversation) chooseAnother(s *search) choice {
 // recall looks up the key of a request, before its node is chosen.
 func (conv *conversation) recall(s *search) {
 	s.keyLoad = spreadingLoad(s.pool, s.keyLoad)
-	m, ok := choices.Of(s.pool)
+	m, ok := keymemory.Of(s.pool)
 	if !ok {
 		return
 	}

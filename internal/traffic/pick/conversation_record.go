@@ -12,7 +12,7 @@ import (
 // that node. It does not wait for the response, because concurrent requests and other balancers need
 // the record; [Responded] removes it if the node refuses.
 func (conv *conversation) record(s *search, a *core.Attempt, why core.Why) {
-	m, ok := choices.Of(s.pool)
+	m, ok := keymemory.Of(s.pool)
 	if !ok || s.request.Kind == core.Query {
 		return
 	}
@@ -49,7 +49,7 @@ func Responded(p *core.PoolView, a *core.Attempt, r *Request, status uint16, bus
 		Accepted(p, a, r, now)
 		return
 	}
-	m, ok := choices.Of(p)
+	m, ok := keymemory.Of(p)
 	if !ok || a.Key == 0 || r.Kind == core.Query {
 		return
 	}

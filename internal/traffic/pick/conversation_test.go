@@ -19,7 +19,7 @@ func remembering(t testing.TB) (*core.PoolView, *core.Key, []core.NodeRef) {
 	k := key("conversation")
 	p.Settings.Remember = time.Minute
 	p.Seal()
-	choices.Configure(p.Live, time.Minute, false, 0)
+	keymemory.Configure(p.Live, time.Minute, false, 0)
 	return p, k, order(p, k)
 }
 
@@ -109,7 +109,7 @@ func TestNewBodyBytesMakeANodeBusyUntilItResponds(t *testing.T) {
 
 func TestKeyPlacedByTheTableStaysAfterByTableIsCleared(t *testing.T) {
 	p, k, o := remembering(t)
-	m, _ := choices.Of(p)
+	m, _ := keymemory.Of(p)
 	m.SetByTable(true)
 	load(p, o[0], 2)
 	turn(t, p, k, o[0], core.WhyHome)

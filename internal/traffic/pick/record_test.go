@@ -95,7 +95,7 @@ func TestWhichResponsesCostAConversationItsNode(t *testing.T) {
 			pick.Bind(p, k.Hash, o[1], now)
 		}
 		pick.Responded(p, &a, &tried, c.status, false, now)
-		m, _ := choices.Of(p)
+		m, _ := keymemory.Of(p)
 		if got := m.Get(k.Hash, now).Node; (got == core.NoNode) != c.loses {
 			t.Errorf("%+v: the conversation has node %d", c, got)
 		}
@@ -105,7 +105,7 @@ func TestWhichResponsesCostAConversationItsNode(t *testing.T) {
 func TestQueryDoesNotPlaceAConversation(t *testing.T) {
 	p, k, o := remembering(t)
 	begin(t, p, k, &pick.Request{Kind: core.Query}, o[0], core.WhyLeastBusy)
-	if m, _ := choices.Of(p); m.Get(k.Hash, now).Found {
+	if m, _ := keymemory.Of(p); m.Get(k.Hash, now).Found {
 		t.Error("the key is remembered after a query, want it unknown")
 	}
 }

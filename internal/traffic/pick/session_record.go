@@ -21,21 +21,21 @@ func recordSession(s *search, c choice) {
 
 // Bind makes a node the node of a session, if p remembers keys.
 func Bind(p *core.PoolView, k core.KeyHash, node core.NodeRef, now mono.Time) {
-	if m, ok := choices.Of(p); ok {
+	if m, ok := keymemory.Of(p); ok {
 		m.Put(k, node, 0, now)
 	}
 }
 
 // Offer records a new value of Roost's own cookie, if p remembers keys.
 func Offer(p *core.PoolView, k core.KeyHash, node core.NodeRef, now mono.Time) {
-	if m, ok := choices.Of(p); ok {
+	if m, ok := keymemory.Of(p); ok {
 		m.Offer(k, node, now)
 	}
 }
 
 // KeepInUse renews a session that has a connection to a node, unless the session has moved since.
 func KeepInUse(p *core.PoolView, k core.KeyHash, node *core.Live, now mono.Time) {
-	if m, ok := choices.Of(p); ok && m.KeepsSessions() {
+	if m, ok := keymemory.Of(p); ok && m.KeepsSessions() {
 		if ref := m.Get(k, now).Node; ref != core.NoNode && p.Nodes[ref].Live == node {
 			m.Put(k, ref, 0, now)
 		}
@@ -53,7 +53,7 @@ func Accepted(p *core.PoolView, a *core.Attempt, r *Request, now mono.Time) {
 // learnedMeanwhile reports whether a session is remembered on another node that can serve it, as when
 // a peer's update arrives during the attempt. The attempt was then a wrong guess, and is no move.
 func learnedMeanwhile(p *core.PoolView, a *core.Attempt, r *Request, now mono.Time) bool {
-	m, ok := choices.Of(p)
+	m, ok := keymemory.Of(p)
 	if !ok || !r.session || a.Why == core.WhyCookie {
 		return false
 	}

@@ -18,7 +18,7 @@ import (
 )
 
 // sessionPool returns an idle pool of sessions on a lone balancer, and its memory.
-func sessionPool(t testing.TB, newKeys core.NewKeys, weights ...int) (*core.PoolView, choices.Memory) {
+func sessionPool(t testing.TB, newKeys core.NewKeys, weights ...int) (*core.PoolView, keymemory.Memory) {
 	p := pool(t, shared, weights...)
 	p.Settings.Keeps = core.KeepsSessions
 	p.Seal()
@@ -28,8 +28,8 @@ func sessionPool(t testing.TB, newKeys core.NewKeys, weights ...int) (*core.Pool
 	for i := range p.Nodes {
 		p.Nodes[i].Tag = p.Table.CookieTag(p.Nodes[i].ID)
 	}
-	choices.Configure(p.Live, time.Minute, false, now)
-	m, _ := choices.Of(p)
+	keymemory.Configure(p.Live, time.Minute, false, now)
+	m, _ := keymemory.Of(p)
 	return p, m
 }
 
@@ -71,14 +71,14 @@ func TestUnknownKeyIsPlacedByLoadOnlyWhereThatIsSafe(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		setting core.NewKeys
-		prepare func(p *core.PoolView, m choices.Memory, k *core.Key)
+		prepare func(p *core.PoolView, m keymemory.Memory, k *core.Key)
 		byLoad  bool
 	}{
 		{"allowed", core.NewKeysByLoad, nil, true},
 		{"no cluster", core.NewKeysAuto, nil, false},
-		{"issued by a node", core.NewKeysByLoad, func(_ *core.PoolView, _ choices.Memory, k *core.Key) { k.MayBeNew = false }, false},
-		{"partition", core.NewKeysByLoad, func(_ *core.PoolView, m choices.Memory, _ *core.Key) { m.SetByTable(true) }, false},
-		{"a peer has asked", core.NewKeysByLoad, func(p *core.PoolView, m choices.Memory, k *core.Key) {
+		{"issued by a node", core.NewKeysByLoad, func(_ *core.PoolView, _ keymemory.Memory, k *core.Key) { k.MayBeNew = false }, false},
+		{"partition", core.NewKeysByLoad, func(_ *core.PoolView, m keymemory.Memory, _ *core.Key) { m.SetByTable(true) }, false},
+		{"a peer has asked", core.NewKeysByLoad, func(p *core.PoolView, m keymemory.Memory, k *core.Key) {
 			m.Reveal([]core.KeyHash{p.Table.Hash.Sum(k.Bytes)}, now)
 		}, false},
 	} {

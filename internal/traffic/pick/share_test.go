@@ -78,7 +78,7 @@ func TestReducedShareMovesNoSession(t *testing.T) {
 	p.Seal()
 	p.Settings.NoSpread = true
 	p.Settings.Remember = time.Hour
-	choices.Configure(p.Live, time.Hour, false, now)
+	keymemory.Configure(p.Live, time.Hour, false, now)
 	before, _ := nodesOfKeys(p, "old", 400)
 	setShare(p, 0, 63)
 	if after, _ := nodesOfKeys(p, "old", 400); !slices.Equal(after, before) {
@@ -132,7 +132,7 @@ func TestPacedNodeKeepsItsSessionsAndGetsNewOnes(t *testing.T) {
 	p.Settings.NoSpread = true
 	p.Settings.Remember = time.Hour
 	p.Seal()
-	choices.Configure(p.Live, time.Hour, false, now)
+	keymemory.Configure(p.Live, time.Hour, false, now)
 	before, _ := nodesOfKeys(p, "old", 400)
 	p.Nodes[0].Paced = true
 	if after, _ := nodesOfKeys(p, "old", 400); !slices.Equal(after, before) {

@@ -170,7 +170,7 @@ func TestClientStaysUnderLoadButLeavesADrainingNode(t *testing.T) {
 		if remembers {
 			p.Settings.Remember = time.Minute
 			p.Seal()
-			choices.Configure(p.Live, time.Minute, false, 0)
+			keymemory.Configure(p.Live, time.Minute, false, 0)
 			pick.Bind(p, k.Hash, o[2], now)
 			own = o[2]
 			why = core.WhyRemembered

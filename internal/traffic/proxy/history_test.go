@@ -108,7 +108,7 @@ func TestRetriesOverAllBehavioursOfFourNodes(t *testing.T) {
 				p.Settings.QueueLen = queue
 				if kind.keeps == core.KeepsCache {
 					p.Settings.Remember = 0
-					choices.Configure(p.Live, 0, false, noon)
+					keymemory.Configure(p.Live, 0, false, noon)
 				}
 				if kind.owner {
 					p.Table.Policy.Owner = core.Available

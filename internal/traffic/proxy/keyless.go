@@ -82,9 +82,9 @@ func compareName(s *core.KeylessSample, in core.KeySource, name string) {
 			if op.From != core.FromField && op.From != core.FromCookie && op.From != core.FromQuery {
 				continue
 			}
-			like := likeness.Of(op, in, name)
+			like := keyhint.Of(op, in, name)
 			isOtherCookie := op.From == core.FromCookie && in == core.FromCookie && name != op.Name
-			if like == core.NoEvidence && isOtherCookie && likeness.IsLoginCookie(name) {
+			if like == core.NoEvidence && isOtherCookie && keyhint.IsLoginCookie(name) {
 				like = core.OtherLogin
 			}
 			if like > s.Likeness {

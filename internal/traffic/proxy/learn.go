@@ -109,7 +109,7 @@ func (x *Exchange) learnCookie(field string, now mono.Time) {
 	if x.flags.setsCookie && name == route.StickyCookie(rt) {
 		x.flags.setsCookie = false // ours would overwrite the application's
 	}
-	m, remembers := choices.Of(x.Pool)
+	m, remembers := keymemory.Of(x.Pool)
 	if !remembers || name == "" {
 		return
 	}
@@ -145,12 +145,12 @@ func (x *Exchange) learnLocation(location string, now mono.Time) {
 }
 
 func (x *Exchange) learnKey(key []byte, how mention, now mono.Time) {
-	if m, ok := choices.Of(x.Pool); ok {
+	if m, ok := keymemory.Of(x.Pool); ok {
 		x.bindIssued(m, &x.Pool.Table.Hash, key, how, now)
 	}
 }
 
-func (x *Exchange) bindIssued(m choices.Memory, hash *core.Hash, key []byte, how mention, now mono.Time) {
+func (x *Exchange) bindIssued(m keymemory.Memory, hash *core.Hash, key []byte, how mention, now mono.Time) {
 	if bytes.Equal(key, x.Key.Bytes) || !m.Learn(hash.Sum(key), x.Attempt.Node, now) || how == echoed {
 		return
 	}
@@ -165,14 +165,14 @@ func (x *Exchange) bindIssued(m choices.Memory, hash *core.Hash, key []byte, how
 // bodySearch is the state of the search for keys in a response body. It outlives the exchange's
 // reference to the pool's table.
 type bodySearch struct {
-	memory  choices.Memory
+	memory  keymemory.Memory
 	hash    core.Hash
 	missing []*core.KeyProgram
 	seen    []byte // a copy of the body so far, of at most route.MaxIssued bytes
 }
 
 func (x *Exchange) beginSearch() {
-	m, ok := choices.Of(x.Pool)
+	m, ok := keymemory.Of(x.Pool)
 	if !ok {
 		return
 	}
@@ -210,5 +210,5 @@ func (x *Exchange) searchBody(payload []byte) {
 
 func (x *Exchange) endSearch() {
 	x.ResBody.searching = false
-	x.extras.search.memory = choices.Memory{} // an unused exchange must not keep a removed pool's memory
+	x.extras.search.memory = keymemory.Memory{} // an unused exchange must not keep a removed pool's memory
 }

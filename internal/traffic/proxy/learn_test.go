@@ -77,7 +77,7 @@ func (c issue) prepare(t *testing.T) (_ *site, run func()) {
 }
 
 func (s *site) nodeOf(key string) core.NodeRef {
-	m, _ := choices.Of(s.pool)
+	m, _ := keymemory.Of(s.pool)
 	return m.Get(s.pool.Table.Hash.Sum([]byte(key)), s.now).Node
 }
 
@@ -98,7 +98,7 @@ func TestIssuedKeysAreLearned(t *testing.T) {
 func TestIssuedKeyOfAnotherNode(t *testing.T) {
 	for name, c := range issues() {
 		s, run := c.prepare(t)
-		m, _ := choices.Of(s.pool)
+		m, _ := keymemory.Of(s.pool)
 		m.Learn(s.pool.Table.Hash.Sum([]byte("new")), 2, noon)
 		s.setNode(2, core.AdminDraining, core.Healthy) // so that another node responds
 		run()
@@ -165,12 +165,12 @@ func TestLearningIssuedKeysAllocatesNothing(t *testing.T) {
 
 // Tomcat sets a cookie, and repeats its value in links for clients that keep no cookies.
 func TestGuessForJSessionIDYieldsToTheNodeThatAPeerLearned(t *testing.T) {
-	newBalancer := func() (*site, choices.Memory) {
+	newBalancer := func() (*site, keymemory.Memory) {
 		s := newSite(t, core.MissingBalance)
 		rt := s.route()
 		rt.Keys = append(rt.Keys, core.KeyProgram{Ops: []core.KeyOp{{From: core.FromPath}}, Regexp: regexp.MustCompile(`;jsessionid=([^;/]+)`)})
 		rt.Learns = rt.Keys
-		m, _ := choices.Of(s.pool)
+		m, _ := keymemory.Of(s.pool)
 		return s, m
 	}
 	followLink := func(s *site) core.NodeRef {
@@ -212,8 +212,8 @@ func TestReplacedCookieValueIsEvictedFirst(t *testing.T) {
 		"Set-Cookie: s=; Max-Age=0\r\nSet-Cookie: s=old": false,
 	} {
 		s := newSite(t, core.MissingBalance)
-		choices.Limit(s.snap.Pools, 0)
-		m, _ := choices.Of(s.pool)
+		keymemory.Limit(s.snap.Pools, 0)
+		m, _ := keymemory.Of(s.pool)
 		old := s.pool.Table.Hash.Sum([]byte("old"))
 		addRival := func(n core.KeyHash) core.KeyHash {
 			key := old ^ n<<48 // in the same buckets as old

@@ -33,7 +33,7 @@ func newSiteOf(t testing.TB, onMissing core.OnMissing, ids ...core.NodeID) *site
 	s.pool.Settings.Keeps = core.KeepsSessions
 	s.pool.Settings.NoSpread = true
 	s.pool.Settings.Remember = sessionIdle
-	choices.Configure(s.pool.Live, sessionIdle, false, noon)
+	keymemory.Configure(s.pool.Live, sessionIdle, false, noon)
 	in := place.Input{Pool: "p", Hash: place.HashFor("test"), Policy: core.Policy{Homes: 3, WalkFloor: core.DefaultWalkFloor}}
 	for _, id := range ids {
 		in.Nodes = append(in.Nodes, core.Node{ID: id, Weight: core.WeightOne})
@@ -133,7 +133,7 @@ func TestGuessInFlightDoesNotMoveALearnedSession(t *testing.T) {
 	s.begin("unknown")
 	key := s.x.Attempt.Key
 	issuer := (s.x.Attempt.Node + 1) % 3
-	m, _ := choices.Of(s.pool)
+	m, _ := keymemory.Of(s.pool)
 	m.Learn(key, issuer, s.now)
 	s.finish()
 	if got := m.Get(key, s.now).Node; got != issuer {

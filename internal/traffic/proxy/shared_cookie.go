@@ -24,8 +24,8 @@ func (x *Exchange) useSharedCookie() {
 	p := x.Pool
 	now := x.Record.Start
 	timeOfDay := x.unixNano(now)
-	last := choices.Choice{Node: core.NoNode}
-	if m, ok := choices.Of(p); ok {
+	last := keymemory.Choice{Node: core.NoNode}
+	if m, ok := keymemory.Of(p); ok {
 		last = m.Get(p.Table.Hash.Sum(x.Key.Bytes), now)
 	}
 	x.flags.sharedCookie = true

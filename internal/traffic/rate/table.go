@@ -32,8 +32,8 @@ type table struct {
 	held    *[accounts]atomic.Int32 // number of slots of each account
 
 	secret  [2]uint64
-	busy    queue.Queue[bucket] // for the Sharer
-	refused queue.Queue[refusalNote]
+	busy    mpsc.Queue[bucket] // for the Sharer
+	refused mpsc.Queue[refusalNote]
 }
 
 type level []set

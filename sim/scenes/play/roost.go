@@ -43,13 +43,13 @@ type roost struct {
 	self     core.Member
 	snapshot atomic.Pointer[core.Snapshot]
 	control  *control.Loop
-	engine   *reactor.Stepped
+	engine   *engine.Stepped
 	network  *network
 	turnAt   float64 // of the engine's next turn
 	status   *status // nil unless the promises are checked
 	checks   map[core.NodeID]*roostCheck
 
-	keys      *remember.Keys
+	keys      *keysync.Keys
 	keysTopic peers.Topic
 
 	manifest *core.Manifest
@@ -103,7 +103,7 @@ func (r *roost) assemble() {
 		ReportLoad: func(report loads.Report) {
 			r.toPeers(func(peer *roost) { peer.step(control.LoadReported{From: r.self.Incarnation, Report: report}) })
 		}})
-	r.keys, r.keysTopic = remember.NewStepped(remember.Options{Snapshot: &r.snapshot, Older: new(upgrade.OlderProcesses), ReachesAll: r.control.ReachesAllBalancers, Log: log, Now: r.monoNow}, r)
+	r.keys, r.keysTopic = keysync.NewStepped(keysync.Options{Snapshot: &r.snapshot, Older: new(upgrade.OlderProcesses), ReachesAll: r.control.ReachesAllBalancers, Log: log, Now: r.monoNow}, r)
 }
 
 func (r *roost) start(cfg *core.Config, members []core.Member) {
@@ -113,10 +113,10 @@ func (r *roost) start(cfg *core.Config, members []core.Member) {
 	r.step(control.Configured{Config: cfg})
 	if members != nil && cfg.Pools[0].Settings.Remember > 0 {
 		r.keysTopic.Members(slices.DeleteFunc(slices.Clone(members), func(m core.Member) bool { return m == r.self }), true)
-		r.everyInterval(choices.Interval, func() { r.keys.Step() })
+		r.everyInterval(keymemory.Interval, func() { r.keys.Step() })
 	}
 	r.network = newNetwork(r.world, func() { r.turnAfter(0) })
-	r.engine = reactor.NewStepped(reactor.Options{Snapshot: &r.snapshot, Clock: r.readClock, Recaller: r, Record: r.record}, r.network, r.jitter.Uint64())
+	r.engine = engine.NewStepped(engine.Options{Snapshot: &r.snapshot, Clock: r.readClock, Recaller: r, Record: r.record}, r.network, r.jitter.Uint64())
 	r.everyInterval(loads.TickEvery, r.control.Tick)
 	if r.Scene.HasOwners() {
 		r.everyInterval(moves.StepEvery, func() { r.step(control.Counted{Pools: r.engine.Census()}) })

@@ -344,7 +344,7 @@ func (n *network) Silence(fd int32) time.Duration {
 	seconds := 0.0
 	if node := s.process.node; s.lostAt > 0 {
 		unacknowledged := n.now - min(s.lostAt, node.silentAt)
-		seconds = min(n.now-s.lostAt, max(unacknowledged-keepAlive, keepAlive)) // as in package ack
+		seconds = min(n.now-s.lostAt, max(unacknowledged-keepAlive, keepAlive)) // as in package tcpack
 	} else if node.silent > 0 {
 		seconds = max(n.now-node.silentAt-keepAlive, 0)
 	}

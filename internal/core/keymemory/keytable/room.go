@@ -1,4 +1,4 @@
-package choicetable
+package keytable
 
 // This file finds room for a new key, by growth or by eviction.
 

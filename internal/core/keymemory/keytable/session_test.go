@@ -1,4 +1,4 @@
-package choicetable
+package keytable
 
 import (
 	"math/rand/v2"

@@ -1,4 +1,4 @@
-// Package choicetable stores the node that each key of a pool last went to, in a hash table of
+// Package keytable stores the node that each key of a pool last went to, in a hash table of
 // limited size. Get and Put take no locks.
 //
 // A table starts empty, because a balancer may have thousands. A key that finds no room adds the
@@ -6,8 +6,8 @@
 // Entries never move between levels.
 //
 // Keys are hashes. Each call is given the lifetime of entries,
-// because a reload may change it. Package choices connects a table to its pool.
-package choicetable
+// because a reload may change it. Package keymemory connects a table to its pool.
+package keytable
 
 import (
 	"iter"

@@ -2,9 +2,9 @@
 // on a loopback listener, clients, nodes, and checks for leaks and allocations. Its clients and
 // nodes do not use the engine's parsers.
 //
-// The test cases are in package reactor, in contract_*_test.go.
+// The test cases are in package engine, in contract_*_test.go.
 //
-// A test of a timeout belongs on the fake kernel and clock of reactor/timeouts_test.go. If it needs
+// A test of a timeout belongs on the fake kernel and clock of engine/timeouts_test.go. If it needs
 // real sockets, it sets a long timeout and calls Advance, or calls StopClock to stay within a grace
 // time.
 package enginetest

@@ -197,7 +197,7 @@ func (s *epoll) SocketError(fd int32) syscall.Errno {
 	return syscall.Errno(code)
 }
 
-func (s *epoll) Unacked(fd int32, reported bool) bool { return ack.Unacked(int(fd), reported) }
+func (s *epoll) Unacked(fd int32, reported bool) bool { return tcpack.Unacked(int(fd), reported) }
 
 func (s *epoll) LocalAddr(fd int32) netip.AddrPort {
 	var sa unix.RawSockaddrInet6

@@ -34,9 +34,9 @@ type Kernel interface {
 	// AckNow sends a delayed acknowledgement at once, on Linux.
 	AckNow(fd int32)
 	LocalAddr(fd int32) netip.AddrPort // zero for a Unix socket
-	// Unacked reports whether the remote host has stopped acknowledging data. See package ack.
+	// Unacked reports whether the remote host has stopped acknowledging data. See package tcpack.
 	Unacked(fd int32, reported bool) bool
-	// Silence returns for how long the host of a dialed connection has not acknowledged anything; see package ack.
+	// Silence returns for how long the host of a dialed connection has not acknowledged anything; see package tcpack.
 	Silence(fd int32) time.Duration
 
 	Recv(fd int32, b []byte) (int, syscall.Errno)

@@ -238,7 +238,7 @@ func (p *poll) LocalAddr(fd int32) netip.AddrPort {
 	return addrPortOf(address)
 }
 
-func (p *poll) Unacked(fd int32, reported bool) bool { return ack.Unacked(int(fd), reported) }
+func (p *poll) Unacked(fd int32, reported bool) bool { return tcpack.Unacked(int(fd), reported) }
 
 func (p *poll) Recv(fd int32, b []byte) (int, syscall.Errno) {
 	n, err := unix.Read(int(fd), b)

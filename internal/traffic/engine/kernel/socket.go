@@ -52,7 +52,7 @@ func (socketOptions) SetKeepAlive(fd int32, idle time.Duration) {
 }
 
 func (socketOptions) Silence(fd int32) time.Duration {
-	return ack.Silence(int(fd), keepIdle*time.Second)
+	return tcpack.Silence(int(fd), keepIdle*time.Second)
 }
 
 func (socketOptions) LimitUnsent(fd int32, bytes int) {

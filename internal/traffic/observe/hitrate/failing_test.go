@@ -1,4 +1,4 @@
-package warm_test
+package hitrate_test
 
 import (
 	"slices"

@@ -1,4 +1,4 @@
-package warm_test
+package hitrate_test
 
 import (
 	"testing"
@@ -15,7 +15,7 @@ func TestRememberedKeysCountAsHomeOnTheirNode(t *testing.T) {
 	w.change(func(p *core.PoolView) {
 		p.Settings.Remember = time.Hour
 		p.Seal()
-		choices.Configure(p.Live, time.Hour, false, 0)
+		keymemory.Configure(p.Live, time.Hour, false, 0)
 	})
 	busy := func(n int64) {
 		for _, node := range w.pool().Nodes[:3] {
@@ -29,18 +29,18 @@ func TestRememberedKeysCountAsHomeOnTheirNode(t *testing.T) {
 	busy(-1)
 	w.pass(time.Minute)
 	w.round(keys)
-	w.wantCounts(warm.Counts{First: keys, Home: keys})
+	w.wantCounts(hitrate.Counts{First: keys, Home: keys})
 	if moves := w.report().Moves; len(moves) > 0 {
 		t.Errorf("Report.Moves = %+v, want none", moves)
 	}
 
 	w.kill(3)
 	w.round(keys)
-	w.wantCounts(warm.Counts{Gone: keys})
+	w.wantCounts(hitrate.Counts{Gone: keys})
 	w.pass(time.Minute)
 	w.round(keys)
-	w.wantCounts(warm.Counts{Home: keys})
-	if moves := w.report().Moves; len(moves) != 1 || moves[0].Cause != warm.Failed {
+	w.wantCounts(hitrate.Counts{Home: keys})
+	if moves := w.report().Moves; len(moves) != 1 || moves[0].Cause != hitrate.Failed {
 		t.Errorf("Report.Moves after the node failed = %+v, want one with the cause Failed", moves)
 	}
 }

@@ -1,4 +1,4 @@
-package warm
+package hitrate
 
 import (
 	"slices"
@@ -31,9 +31,9 @@ type Tracker struct {
 	byRef   atomic.Pointer[[]*pool] // an entry is nil if its pool has not seen a key yet
 	unknown *pool                   // placeholder for such pools, which queues all their requests
 	recent  *recent
-	visits  queue.Queue[visit]
-	timings queue.Queue[timing]
-	keyless queue.Queue[core.KeylessSample]
+	visits  mpsc.Queue[visit]
+	timings mpsc.Queue[timing]
+	keyless mpsc.Queue[core.KeylessSample]
 
 	snapshot     *core.Snapshot
 	byID         map[core.PoolID]*pool

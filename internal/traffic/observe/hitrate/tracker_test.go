@@ -1,4 +1,4 @@
-package warm_test
+package hitrate_test
 
 import (
 	"fmt"
@@ -61,16 +61,16 @@ func TestCameHomeShareIsAccurateAfterNodeFailure(t *testing.T) {
 func TestAKeyIsWarmForTenMinutes(t *testing.T) {
 	w := newWorld(t, 3, 0)
 	w.round(50)
-	w.wantCounts(warm.Counts{First: 50})
+	w.wantCounts(hitrate.Counts{First: 50})
 	w.pass(core.WarmFor - 10*time.Second)
 	w.round(20)
-	w.wantCounts(warm.Counts{Home: 20})
+	w.wantCounts(hitrate.Counts{Home: 20})
 	w.pass(30 * time.Second)
 	if r := w.report(); r.Keys != 20 || len(r.Busiest) > 0 {
 		t.Errorf("Report has %v keys and %d busiest keys, want 20 and 0", r.Keys, len(r.Busiest))
 	}
 	w.round(50)
-	w.wantCounts(warm.Counts{Home: 20, First: 30})
+	w.wantCounts(hitrate.Counts{Home: 20, First: 30})
 }
 
 func TestOverflowingKeyIsWarmOnBothNodes(t *testing.T) {
@@ -82,8 +82,8 @@ func TestOverflowingKeyIsWarmOnBothNodes(t *testing.T) {
 	w.request(1)
 	w.pool().Nodes[first].Live.InFlight.Store(0)
 	w.request(1)
-	w.wantCounts(warm.Counts{First: 1, Busy: 1, Home: 2})
-	if r, one := w.report(), (warm.NodeKeys{Warm: 1}); r.Keys != 1 || r.Nodes[first] != one || r.Nodes[second] != one || len(r.Moves) > 0 {
+	w.wantCounts(hitrate.Counts{First: 1, Busy: 1, Home: 2})
+	if r, one := w.report(), (hitrate.NodeKeys{Warm: 1}); r.Keys != 1 || r.Nodes[first] != one || r.Nodes[second] != one || len(r.Moves) > 0 {
 		t.Errorf("Report = %+v, want one key, warm on the nodes %d and %d, and no moves", r, first, second)
 	}
 }
@@ -97,7 +97,7 @@ func TestRequestsToAnyHomeOfAHotKeyCountAsHome(t *testing.T) {
 	if w.request(1) == first {
 		t.Fatalf("the request went to the first home %d, want another home because the key is hot", first)
 	}
-	w.wantCounts(warm.Counts{First: 1, Home: 1})
+	w.wantCounts(hitrate.Counts{First: 1, Home: 1})
 }
 
 func TestUnservedRequestsAreNotCounted(t *testing.T) {
@@ -106,20 +106,20 @@ func TestUnservedRequestsAreNotCounted(t *testing.T) {
 	r.Reason = "node_unreachable"
 	w.tracker.Observe(&a, &r, 0, w.now)
 	w.tracker.Observe(&core.Attempt{}, &core.Record{}, 0, w.now)
-	w.wantCounts(warm.Counts{})
+	w.wantCounts(hitrate.Counts{})
 }
 
 func TestKeyMovesRecordOldAndNewNode(t *testing.T) {
 	const keys = 400
-	for cause, c := range map[warm.Cause]struct {
+	for cause, c := range map[hitrate.Cause]struct {
 		node core.NodeID
 		do   func(*world)
 	}{
-		warm.Failed:  {"n003", func(w *world) { w.kill(3) }},
-		warm.Drained: {"n003", func(w *world) { w.input.Nodes[3].Holds = []core.Hold{{Kind: core.Draining}}; w.build() }},
-		warm.Removed: {"n003", func(w *world) { w.input.Nodes = w.input.Nodes[:3]; w.build() }},
-		warm.Placed:  {"", func(w *world) { w.listNode(); w.build() }},
-		warm.Pinned: {"", func(w *world) {
+		hitrate.Failed:  {"n003", func(w *world) { w.kill(3) }},
+		hitrate.Drained: {"n003", func(w *world) { w.input.Nodes[3].Holds = []core.Hold{{Kind: core.Draining}}; w.build() }},
+		hitrate.Removed: {"n003", func(w *world) { w.input.Nodes = w.input.Nodes[:3]; w.build() }},
+		hitrate.Placed:  {"", func(w *world) { w.listNode(); w.build() }},
+		hitrate.Pinned: {"", func(w *world) {
 			a, _ := w.attempt(7)
 			w.input.Pins = []core.PinIntent{{Key: "7", Nodes: []core.NodeID{w.input.Nodes[(a.Node+1)%4].ID}}}
 			w.build()
@@ -133,7 +133,7 @@ func TestKeyMovesRecordOldAndNewNode(t *testing.T) {
 			}
 			w.counts()
 			c.do(w)
-			want := make([]warm.NodeKeys, len(w.pool().Nodes))
+			want := make([]hitrate.NodeKeys, len(w.pool().Nodes))
 			moved := 0.0
 			w.gap = time.Second // keys that arrive later still belong to the same move
 			for key := range was {
@@ -146,9 +146,9 @@ func TestKeyMovesRecordOldAndNewNode(t *testing.T) {
 				}
 			}
 			if c.node == "" {
-				w.wantCounts(warm.Counts{Home: keys - moved, Moved: moved})
+				w.wantCounts(hitrate.Counts{Home: keys - moved, Moved: moved})
 			} else {
-				w.wantCounts(warm.Counts{Home: keys - moved, Gone: moved})
+				w.wantCounts(hitrate.Counts{Home: keys - moved, Gone: moved})
 			}
 			r := w.report()
 			if fmt.Sprint(r.Nodes) != fmt.Sprint(want) {
@@ -162,7 +162,7 @@ func TestKeyMovesRecordOldAndNewNode(t *testing.T) {
 			}
 			r = w.report()
 			for i, n := range r.Nodes {
-				if n != (warm.NodeKeys{Warm: want[i].Warm}) || len(r.Moves) > 0 {
+				if n != (hitrate.NodeKeys{Warm: want[i].Warm}) || len(r.Moves) > 0 {
 					t.Errorf("after an hour, node %d has %+v and the moves are %+v; want only Warm = %v, and no moves", i, n, r.Moves, want[i].Warm)
 				}
 			}
@@ -175,7 +175,7 @@ func TestKeysReturnWithTheirNode(t *testing.T) {
 		w := newWorld(t, 4, 0)
 		had := w.round(200)
 		w.kill(1)
-		if n := w.report().Nodes[1]; n != (warm.NodeKeys{Left: had[1]}) {
+		if n := w.report().Nodes[1]; n != (hitrate.NodeKeys{Left: had[1]}) {
 			t.Errorf("before its keys are requested again, the failed node has %+v, want only Left = %v", n, had[1])
 		}
 		w.round(200)
@@ -187,11 +187,11 @@ func TestKeysReturnWithTheirNode(t *testing.T) {
 		}
 		r := w.report()
 		for i, n := range r.Nodes {
-			if n != (warm.NodeKeys{Warm: had[i]}) {
+			if n != (hitrate.NodeKeys{Warm: had[i]}) {
 				t.Errorf("after the return, node %d has %+v, want only Warm = %v as before the failure", i, n, had[i])
 			}
 		}
-		if len(r.Moves) != 2 || r.Moves[0].Cause != warm.Returned || r.Moves[0].Node != "n001" || r.Moves[0].Keys != had[1] {
+		if len(r.Moves) != 2 || r.Moves[0].Cause != hitrate.Returned || r.Moves[0].Node != "n001" || r.Moves[0].Keys != had[1] {
 			t.Errorf("Report.Moves = %+v, want two, of which the first returns %v keys to n001", r.Moves, had[1])
 		}
 	}
@@ -203,12 +203,12 @@ func TestSamplingAppliesOnlyWhilePoolHasManyKeys(t *testing.T) {
 	w.route.Pool = 1
 	w.round(100)
 	w.route.Pool = 0
-	if w.round(60_000); !w.counts().Sampled || w.tracker.Counts("pool-0") != (warm.Counts{First: 100, FirstHome: 100}) {
+	if w.round(60_000); !w.counts().Sampled || w.tracker.Counts("pool-0") != (hitrate.Counts{First: 100, FirstHome: 100}) {
 		t.Errorf("want the large pool sampled, and the small pool exact with First = 100; the small pool has %+v", w.tracker.Counts("pool-0"))
 	}
 	w.pass(core.WarmFor + time.Minute)
 	w.round(100)
-	w.wantCounts(warm.Counts{First: 100})
+	w.wantCounts(hitrate.Counts{First: 100})
 }
 
 func TestTableOfAnotherClusterResetsTracking(t *testing.T) {
@@ -227,7 +227,7 @@ func TestTableOfAnotherClusterResetsTracking(t *testing.T) {
 		t.Errorf("Report after the table changed has %v keys and the moves %+v, want 30 and none", r.Keys, r.Moves)
 	}
 	w.snapshot = &core.Snapshot{}
-	if w.collect(); w.tracker.Counts("web") != (warm.Counts{}) {
+	if w.collect(); w.tracker.Counts("web") != (hitrate.Counts{}) {
 		t.Errorf("Counts of a removed pool = %+v, want zero", w.tracker.Counts("web"))
 	}
 }
@@ -244,7 +244,7 @@ func TestReusedNodeRefKeepsTheKeysOfOtherNodes(t *testing.T) {
 		p.Table.Roster = append(p.Table.Roster[:3:3], core.RosterNode{ID: "new"})
 	})
 	w.collect()
-	if r := w.report(); r.Keys != 100 || len(r.Moves) > 0 || r.Nodes[3] != (warm.NodeKeys{}) {
+	if r := w.report(); r.Keys != 100 || len(r.Moves) > 0 || r.Nodes[3] != (hitrate.NodeKeys{}) {
 		t.Errorf("Report = %+v, want 100 keys, and no moves or keys of the new node", r)
 	}
 }
@@ -308,7 +308,7 @@ func TestObserveRunsConcurrentlyWithCollect(t *testing.T) {
 		w.collect()
 	}
 	all.Wait()
-	w.wantCounts(warm.Counts{First: keys, Home: loops*keys*rounds - keys})
+	w.wantCounts(hitrate.Counts{First: keys, Home: loops*keys*rounds - keys})
 }
 
 func TestObserveNeitherAllocatesNorBlocks(t *testing.T) {

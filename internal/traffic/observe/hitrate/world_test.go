@@ -1,4 +1,4 @@
-package warm_test
+package hitrate_test
 
 import (
 	"fmt"
@@ -18,7 +18,7 @@ import (
 // world simulates a balancer without sockets, in virtual time. It keeps an exact count to compare with the tracker's.
 type world struct {
 	t        testing.TB
-	tracker  *warm.Tracker
+	tracker  *hitrate.Tracker
 	snapshot *core.Snapshot
 	input    place.Input
 	route    core.Route
@@ -30,11 +30,11 @@ type world struct {
 
 	servedBy   []uint16 // for each key, a bit for each node. Keys beyond it are not counted
 	home, cold int
-	before     warm.Counts
+	before     hitrate.Counts
 }
 
 func newWorld(t testing.TB, nodes, keys int) *world {
-	w := &world{t: t, tracker: warm.New(), rnd: rand.New(rand.NewPCG(1, 2)), now: 1.7e18, gap: 50 * time.Microsecond, takes: time.Millisecond,
+	w := &world{t: t, tracker: hitrate.New(), rnd: rand.New(rand.NewPCG(1, 2)), now: 1.7e18, gap: 50 * time.Microsecond, takes: time.Millisecond,
 		servedBy: make([]uint16, keys), snapshot: &core.Snapshot{Pools: []core.PoolView{{ID: "web", Live: new(core.PoolLive)}}},
 		input: place.Input{Pool: "web", Hash: place.HashFor("test"), Policy: core.Policy{Homes: 3, WalkFloor: 4}}}
 	for range nodes {
@@ -143,17 +143,17 @@ func (w *world) round(keys int) []float64 {
 }
 
 // counts returns the tracker's counts since the previous call.
-func (w *world) counts() warm.Counts {
+func (w *world) counts() hitrate.Counts {
 	w.collect()
 	c := w.tracker.Counts(w.pool().ID)
 	b := w.before
 	w.before = c
 	w.home = 0
 	w.cold = 0
-	return warm.Counts{Home: c.Home - b.Home, Busy: c.Busy - b.Busy, Gone: c.Gone - b.Gone, Moved: c.Moved - b.Moved, First: c.First - b.First, Sampled: c.Sampled}
+	return hitrate.Counts{Home: c.Home - b.Home, Busy: c.Busy - b.Busy, Gone: c.Gone - b.Gone, Moved: c.Moved - b.Moved, First: c.First - b.First, Sampled: c.Sampled}
 }
 
-func (w *world) wantCounts(want warm.Counts) {
+func (w *world) wantCounts(want hitrate.Counts) {
 	w.t.Helper()
 	if got := w.counts(); got != want {
 		w.t.Errorf("Counts since the last check = %+v, want %+v", got, want)
@@ -167,7 +167,7 @@ func (w *world) shares() (tracked, exact float64) {
 	return 100 * c.Home / (c.Home + c.Busy + c.Gone + c.Moved), exact
 }
 
-func (w *world) report() warm.Report {
+func (w *world) report() hitrate.Report {
 	w.collect()
 	return w.tracker.Report(w.pool(), w.now)
 }

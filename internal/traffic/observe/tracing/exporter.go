@@ -46,7 +46,7 @@ type Options struct {
 type Exporter struct {
 	o       Options
 	client  *http.Client
-	queue   queue.Queue[exchange]
+	queue   mpsc.Queue[exchange]
 	failing bool
 
 	sent, queueFull, failed atomic.Uint64

@@ -1,4 +1,4 @@
-// Package ack reports whether the remote host of a TCP connection still acknowledges the data sent
+// Package tcpack reports whether the remote host of a TCP connection still acknowledges the data sent
 // to it.
 //
 // A program that is waiting for a response cannot distinguish a slow server from an unreachable
@@ -15,4 +15,4 @@
 // TCP_USER_TIMEOUT is no substitute. It closes the connection, which also fails requests that cannot be
 // retried, and it fires when a node merely pauses reading a large body. Neither works through a local proxy
 // that acknowledges data for the node.
-package ack
+package tcpack

@@ -1,4 +1,4 @@
-// Package differ supports differential testing of HTTP proxies. A raw client sends bytes, a raw
+// Package difftest supports differential testing of HTTP proxies. A raw client sends bytes, a raw
 // node responds from a script, and both record the messages that they parse. Two proxies with the
 // same [Transcript] behave alike. If a node receives a request that the client did not send, the proxy
 // allows request smuggling.
@@ -8,7 +8,7 @@
 //
 // How much of an incomplete message gets through, such as a truncated request body or response,
 // depends on timing. Comparisons of Meanings therefore use no more than the fact that it was there.
-package differ
+package difftest
 
 import (
 	"errors"

@@ -1,9 +1,9 @@
-// Package queue passes values from the request path to a single goroutine, without locks or
+// Package mpsc passes values from the request path to a single goroutine, without locks or
 // allocations.
 //
 // Writers never block: Claim returns nil if the queue is full. Every claimed cell must be
 // published, or the reader stalls at that cell forever.
-package queue
+package mpsc
 
 import "sync/atomic"
 

@@ -1,6 +1,6 @@
 //go:build !linux
 
-package ack
+package tcpack
 
 import "time"
 

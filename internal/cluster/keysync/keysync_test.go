@@ -1,4 +1,4 @@
-package remember
+package keysync
 
 import (
 	"bytes"
@@ -25,24 +25,24 @@ const (
 )
 
 // newOptions returns the options of a balancer without gossip, and the memory of its only pool.
-func newOptions(t *testing.T, state string) (Options, choices.Memory) {
+func newOptions(t *testing.T, state string) (Options, keymemory.Memory) {
 	s := &core.Snapshot{Pools: []core.PoolView{{ID: "chat", Settings: core.PoolSettings{Remember: time.Hour}, Live: new(core.PoolLive),
 		Table: &core.Table{Roster: []core.RosterNode{{ID: "a"}, {ID: "b"}}}}}}
 	s.Pools[0].Seal()
-	choices.Configure(s.Pools[0].Live, time.Hour, true, 0)
+	keymemory.Configure(s.Pools[0].Live, time.Hour, true, 0)
 	o := Options{Snapshot: new(atomic.Pointer[core.Snapshot]), Peers: peers.New(peers.Options{Config: &core.Config{}}),
 		Older: new(upgrade.OlderProcesses), ReachesAll: func() bool { return true }, State: state, Log: slog.New(slog.NewTextHandler(t.Output(), nil))}
 	o.Snapshot.Store(s)
-	m, _ := choices.Of(&s.Pools[0])
+	m, _ := keymemory.Of(&s.Pools[0])
 	return o, m
 }
 
-func nodeOf(m choices.Memory, k core.KeyHash) core.NodeRef {
+func nodeOf(m keymemory.Memory, k core.KeyHash) core.NodeRef {
 	return m.Get(k, mono.Now()).Node
 }
 
 func TestBalancersFetchOldKeysAndReceiveNewOnes(t *testing.T) {
-	start := func(id byte) (*peers.Peers, choices.Memory) {
+	start := func(id byte) (*peers.Peers, keymemory.Memory) {
 		o, m := newOptions(t, "")
 		return peerstest.Balancer(t, id, func(p *peers.Peers) {
 			o.Peers = p

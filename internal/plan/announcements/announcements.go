@@ -1,4 +1,4 @@
-// Package apps decides which of the services that agents announce are served, under which domains,
+// Package announcements decides which of the services that agents announce are served, under which domains,
 // and by which nodes.
 //
 // The outcome does not depend on the order of the announcements. A rejected announcement is
@@ -6,7 +6,7 @@
 //
 // All members share one gossip key, so any member can claim any name or age. Only a token
 // authenticates an announcement.
-package apps
+package announcements
 
 import (
 	"cmp"

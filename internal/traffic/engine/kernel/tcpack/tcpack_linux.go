@@ -1,4 +1,4 @@
-package ack
+package tcpack
 
 import (
 	"time"

@@ -1,7 +1,7 @@
-// Package remember keeps the keys that pools remember beyond one process. It shares them with the
+// Package keysync keeps the keys that pools remember beyond one process. It shares them with the
 // other balancers, and saves them for the next start. It also asks the others for unknown sessions.
-// Package choices holds the keys, and decides what to send and fetch.
-package remember
+// Package keymemory holds the keys, and decides what to send and fetch.
+package keysync
 
 import (
 	"context"
@@ -58,10 +58,10 @@ type Keys struct {
 
 	handing    sync.Mutex // serializes sendChoices, and guards the next two fields
 	handedOver bool
-	unsent     []choices.Batch // taken from the memories, but not yet sent to the successor
+	unsent     []keymemory.Batch // taken from the memories, but not yet sent to the successor
 
 	mu        sync.Mutex // guards the fields below
-	sharer    choices.Sharer
+	sharer    keymemory.Sharer
 	snapshot  *core.Snapshot // that sharer follows
 	balancers []core.Member
 	wants     []catchup.Want // as last reported
@@ -92,7 +92,7 @@ func NewStepped(o Options, g Gossip) (*Keys, peers.Topic) {
 	k := &Keys{o: o, sender: g, files: newFiles(o.State, o.Unsaved, o.Log), changed: make(chan struct{}, 1), recalls: make(chan recall, maxRecalls),
 		replaced: make(chan struct{}), warned: map[core.PoolID]bool{}}
 	k.upgradeAt.Store(new(time.Now()))
-	return k, peers.Topic{Name: choices.Topic, Published: k.receiveAnnouncement, Datagram: k.receiveUpdate,
+	return k, peers.Topic{Name: keymemory.Topic, Published: k.receiveAnnouncement, Datagram: k.receiveUpdate,
 		Members: k.setBalancers, Answer: peers.Answerer(k.answer), FrequentCalls: true, Run: k.share}
 }
 
@@ -124,7 +124,7 @@ func (k *Keys) Describe(status *core.Status) {
 	if snap == nil {
 		return
 	}
-	k.withSharer(func(s *choices.Sharer, now mono.Time) {
+	k.withSharer(func(s *keymemory.Sharer, now mono.Time) {
 		for i := range status.Pools {
 			if m, ok := s.Memory(status.Pools[i].ID); ok {
 				m.Describe(&status.Pools[i], now, mono.CurrentOffset())

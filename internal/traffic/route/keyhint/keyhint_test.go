@@ -1,4 +1,4 @@
-package likeness
+package keyhint
 
 import (
 	"strings"

@@ -1,4 +1,4 @@
-// Package wire encodes the messages between balancers: topics published to all of them, and
+// Package messages encodes the messages between balancers: topics published to all of them, and
 // requests to one with their responses.
 //
 // A decoder returns either the value that was encoded or an error. No input makes it panic or
@@ -7,7 +7,7 @@
 //
 // Different releases communicate during a rolling upgrade, so the absence of a new field must be
 // harmless.
-package wire
+package messages
 
 import (
 	"encoding/binary"

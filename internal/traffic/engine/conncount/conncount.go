@@ -1,10 +1,10 @@
-// Package census counts the long connections of a pool by slot. It also counts them by key for
+// Package conncount counts the long connections of a pool by slot. It also counts them by key for
 // large groups, where a group is all the connections of one key.
 //
 // The memory for a census depends on the size of the table and on the key ranges in use, not on
 // the number of connections. Large groups are searched for only in the slots that were crowded in
 // the previous census, so the first census finds none.
-package census
+package conncount
 
 import (
 	"maps"

@@ -1,5 +1,5 @@
-// Package likeness finds the names in a request that an operator has probably meant as its key. It does not allocate.
-package likeness
+// Package keyhint finds the names in a request that an operator has probably meant as its key. It does not allocate.
+package keyhint
 
 import (
 	"bytes"

@@ -1,10 +1,10 @@
-// Package flow sizes the buffers of a socket by the rate at which data passes through it.
+// Package sockbuf sizes the buffers of a socket by the rate at which data passes through it.
 //
 // Linux sizes a receive buffer by the most that was ever read in one round trip, and never shrinks it. Next to a node, a
 // round trip is so short that a single large read counts as gigabytes a second, and the buffer grows to megabytes.
 // It then fills up, however slowly the client reads. A [Meter] measures over a quarter of a second instead, so
 // the buffers of all sockets grow with the total throughput, not with the number of transfers.
-package flow
+package sockbuf
 
 import (
 	"math"

@@ -1,4 +1,4 @@
-package choices
+package keymemory
 
 import (
 	"bytes"
@@ -146,7 +146,7 @@ func TestConcurrentRequestsLoseNoKey(t *testing.T) {
 		})
 	}
 	all.Wait()
-	if got := len(m.table.TakeUnsent(start)) / choicetable.EntrySize; got != 7*2000 {
+	if got := len(m.table.TakeUnsent(start)) / keytable.EntrySize; got != 7*2000 {
 		t.Errorf("TakeUnsent returned %d entries, want %d", got, 7*2000)
 	}
 }
