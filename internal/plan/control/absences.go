@@ -1,7 +1,6 @@
 package control
 
 import (
-	"context"
 	"net/netip"
 	"slices"
 	"time"
@@ -116,9 +115,4 @@ func (w *World) ExpiredDrains(now mono.Time) (e ExpiredDrains) {
 		}
 	}
 	return e
-}
-
-// ExpiredDrains calls [World.ExpiredDrains] on the loop's goroutine.
-func (l *Loop) ExpiredDrains(ctx context.Context) (ExpiredDrains, error) {
-	return read(ctx, l, func(w *World) ExpiredDrains { return w.ExpiredDrains(l.opts.Clock.Now()) })
 }

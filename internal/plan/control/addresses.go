@@ -43,6 +43,8 @@ func (c *clusterState) hold(now mono.Time, m *core.Manifest, tables map[core.Poo
 	}
 }
 
+func (c *clusterState) dropHeld() { c.held = nil }
+
 // installHeld installs the held manifest if it need not wait any longer.
 func (w *World) installHeld(now mono.Time) {
 	c := &w.cluster
@@ -57,7 +59,7 @@ func (w *World) installHeld(now mono.Time) {
 		}
 		w.log(slog.LevelWarn, "using tables with nodes whose addresses have not arrived", slog.String("nodes", fmt.Sprint(unknown)))
 	}
-	c.held = nil
+	c.dropHeld()
 	w.yieldToPartner()
 	w.install(h.manifest, h.tables)
 	c.noteAuthor(now)
@@ -199,7 +201,7 @@ func (w *World) Lend(names NodeNames) Addresses {
 // and never put a node into a table.
 func (w *World) borrow(now mono.Time, e AddressesReceived) {
 	if p := w.cluster.peers[e.From]; p != nil {
-		p.lent = loan{e.Version, p.state.Epoch}
+		p.noteLoan(e.Version)
 	}
 	borrowed := false
 	for id, names := range w.UnknownNodes() {

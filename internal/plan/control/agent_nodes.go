@@ -21,10 +21,8 @@ func (a AgentNodes) add(pool core.PoolID, agent core.MemberID, nodes []core.Node
 	}
 }
 
-// updateAgentNodes records the nodes that this process has received from agents, and reports a change
-// to the peers.
-func (w *World) updateAgentNodes() {
-	c := &w.cluster
+// updateAgentNodes records the nodes that this process has received from agents, and reports whether they have changed.
+func (c *clusterState) updateAgentNodes() (changed bool) {
 	all := AgentNodes{}
 	for id, p := range c.peers {
 		if p.member.Roles&core.Balancer != 0 || p.lists == nil || p.listsSaved || c.willNotReturn(id) {
@@ -37,10 +35,11 @@ func (w *World) updateAgentNodes() {
 			all.add(p.lists.Listings[i].Pool, id, p.lists.Listings[i].Nodes)
 		}
 	}
-	if len(all)+len(c.agentNodes) > 0 && !reflect.DeepEqual(all, c.agentNodes) {
+	changed = len(all)+len(c.agentNodes) > 0 && !reflect.DeepEqual(all, c.agentNodes)
+	if changed {
 		c.agentNodes = all
-		w.listsPending = true
 	}
+	return changed
 }
 
 // nodesOfUnknownAgents returns the nodes of a pool that peers have from agents whose lists this

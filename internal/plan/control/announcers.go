@@ -21,8 +21,18 @@ const announceTimeout = time.Minute
 
 // reportAnnouncers emits an Announced action if the announcements have changed.
 func (w *World) reportAnnouncers(now mono.Time) {
-	c := &w.cluster
-	var all []core.Announcer
+	all := w.cluster.announcers(now)
+	same := func(a, b core.Announcer) bool {
+		return a.Member == b.Member && a.Reachable == b.Reachable && len(a.Services) == len(b.Services) && &a.Services[0] == &b.Services[0]
+	}
+	if !slices.EqualFunc(all, w.announcers, same) {
+		w.announcers = all
+		w.do(Announced{all})
+	}
+}
+
+// announcers returns the members that announce services. It drops the announcements that a restarted member has not repeated in time.
+func (c *clusterState) announcers(now mono.Time) (all []core.Announcer) {
 	for _, id := range c.knownMembers() {
 		p := c.peers[id]
 		// A member with a duplicate name that is unreachable has exited or been renamed.
@@ -38,13 +48,7 @@ func (w *World) reportAnnouncers(now mono.Time) {
 		}
 		all = append(all, core.Announcer{Member: p.member, Reachable: p.reachable, Services: p.announced})
 	}
-	same := func(a, b core.Announcer) bool {
-		return a.Member == b.Member && a.Reachable == b.Reachable && len(a.Services) == len(b.Services) && &a.Services[0] == &b.Services[0]
-	}
-	if !slices.EqualFunc(all, w.announcers, same) {
-		w.announcers = all
-		w.do(Announced{all})
-	}
+	return all
 }
 
 // noteIsolation updates isolatedAt if no other member is reachable.

@@ -1,7 +1,6 @@
 package control
 
 import (
-	"context"
 	"slices"
 
 	"roost/internal/core"
@@ -34,9 +33,4 @@ func (w *World) IsCutOff(now mono.Time) bool {
 		}
 	}
 	return cutOff
-}
-
-// IsCutOff calls [World.IsCutOff] on the loop's goroutine.
-func (l *Loop) IsCutOff(ctx context.Context) (bool, error) {
-	return read(ctx, l, func(w *World) bool { return w.IsCutOff(l.opts.Clock.Now()) })
 }

@@ -1,7 +1,6 @@
 package control
 
 import (
-	"context"
 	"slices"
 
 	"roost/internal/core"
@@ -55,17 +54,25 @@ func (w *World) noteSeeds(e SeedsChecked) {
 	if c.seeds == nil || !slices.Equal(c.seeds.Missing, e.Missing) {
 		w.facts = nil
 	}
-	c.seeds = &e
+	c.setSeeds(&e)
 }
+
+func (c *clusterState) setSeeds(e *SeedsChecked) { c.seeds = e }
 
 // endWaitForPins ends the refusal of keys once this balancer has all pins.
 func (w *World) endWaitForPins(now mono.Time) {
-	c := &w.cluster
-	if !c.lacksPins || !c.hasReceivedAllPins() {
-		return
+	if w.cluster.checkPins() {
+		w.rebuildWithSameInputs(now)
 	}
-	c.lacksPins = false
-	w.rebuildWithSameInputs(now)
+}
+
+// checkPins reports whether the last missing pins have just arrived.
+func (c *clusterState) checkPins() (arrived bool) {
+	arrived = c.lacksPins && c.hasReceivedAllPins()
+	if arrived {
+		c.lacksPins = false
+	}
+	return arrived
 }
 
 func (c *clusterState) hasReceivedAllPins() bool {
@@ -91,9 +98,6 @@ func (c *clusterState) hasReceivedAllPins() bool {
 
 // LacksPins reports whether the World waits for the pins of other balancers. That is never the case again once it has ended.
 func (w *World) LacksPins() bool { return w.cluster.lacksPins }
-
-// LacksPins calls [World.LacksPins] on the loop's goroutine.
-func (l *Loop) LacksPins(ctx context.Context) (bool, error) { return read(ctx, l, (*World).LacksPins) }
 
 // describeShards completes the status of the members with the pools in which their shards differ from ours.
 func (w *World) describeShards(s *core.MembersStatus) {

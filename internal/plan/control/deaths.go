@@ -91,23 +91,34 @@ func (n *node) reach(p *pool) Reach {
 // noteReported marks a node as reported while any balancer fails to reach it. All balancers probe
 // such nodes and report on them.
 func (w *World) noteReported(now mono.Time, key nodeKey, mine Reach) {
-	c := &w.cluster
+	if w.cluster.updateReported(now, key, mine) {
+		w.reportsPending = true
+	}
+}
+
+// updateReported records whether any balancer fails to reach a node, and reports whether that has changed.
+func (c *clusterState) updateReported(now mono.Time, key nodeKey, mine Reach) (changed bool) {
 	unreachable := mine.unreachable()
 	for _, id := range c.balancers {
 		unreachable = unreachable || (c.knowsPool(c.peers[id], key.pool) && c.peers[id].reports[key].Reach.unreachable())
 	}
 	if c.isReported(key) == unreachable {
-		return
+		return false
 	}
-	w.reportsPending = true
 	if !unreachable {
 		delete(c.reported, key)
-		return
+		return true
 	}
 	if c.reported == nil {
 		c.reported = map[nodeKey]mono.Time{}
 	}
 	c.reported[key] = now
+	return true
+}
+
+// dropReported removes the reported nodes for which isGone returns true.
+func (c *clusterState) dropReported(isGone func(nodeKey) bool) {
+	maps.DeleteFunc(c.reported, func(key nodeKey, _ mono.Time) bool { return isGone(key) })
 }
 
 func (c *clusterState) isReported(key nodeKey) bool {
@@ -118,7 +129,7 @@ func (c *clusterState) isReported(key nodeKey) bool {
 // clearReported drops reported nodes that are no longer listed. They would otherwise accumulate where
 // every new machine has a unique name.
 func (w *World) clearReported() {
-	maps.DeleteFunc(w.cluster.reported, func(key nodeKey, _ mono.Time) bool {
+	w.cluster.dropReported(func(key nodeKey) bool {
 		p := w.poolOf(key.pool)
 		gone := p == nil
 		if !gone {
@@ -250,10 +261,7 @@ func (w *World) frozen(now mono.Time, p *pool, n *node) bool {
 // updateReports replaces all of a peer's node reports.
 func (w *World) updateReports(now mono.Time, from *peer, reports []NodeReport) {
 	was := from.reports
-	from.reports = make(map[nodeKey]NodeReport, len(reports))
-	for _, s := range reports {
-		from.reports[nodeKey{s.Pool, s.Node}] = s
-	}
+	from.setReports(reports)
 	if !from.reachable {
 		return
 	}

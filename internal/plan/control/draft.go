@@ -2,7 +2,6 @@ package control
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"slices"
 
@@ -14,17 +13,6 @@ import (
 	"roost/internal/plan/tables/place"
 	"roost/internal/plan/tables/preview"
 )
-
-// Try applies a change to a copy of its pool. Only the copying runs in the loop; the table is built
-// on the caller's goroutine. The error is a *core.ChangeError, the error of ctx, or ErrStopped. The
-// loop must already have a configuration.
-func (l *Loop) Try(ctx context.Context, c core.Change) (*preview.Draft, error) {
-	f, err := read(ctx, l, func(w *World) *fork { return w.fork(l.opts.Clock.Now(), c) })
-	if err != nil {
-		return nil, err
-	}
-	return f.try()
-}
 
 // fork is a copy of the state needed to try one change. It shares no mutable data with the World.
 type fork struct {

@@ -1,7 +1,6 @@
 package control
 
 import (
-	"log/slog"
 	"slices"
 
 	"roost/internal/core"
@@ -117,9 +116,8 @@ func (c *clusterState) peersSynced(now mono.Time) bool {
 // hasStore reports whether the balancers share a store, whose lease determines the leader.
 func (c *clusterState) hasStore() bool { return c.store != (core.StoreID{}) }
 
-// leaseChanged records whether this balancer holds the store's lease.
-func (w *World) leaseChanged(now mono.Time, e LeaseChanged) {
-	c := &w.cluster
+// setLease records whether this balancer holds the store's lease.
+func (c *clusterState) setLease(now mono.Time, e LeaseChanged) {
 	if e.Term != c.leaseTerm {
 		c.leasedAt = now
 	}
@@ -127,20 +125,12 @@ func (w *World) leaseChanged(now mono.Time, e LeaseChanged) {
 	c.storeEpoch = e.Epoch
 	c.maxTerm = max(c.maxTerm, e.Term, e.Epoch.Term)
 	c.proposed = nil
-	w.facts = nil
-	if c.storeBehind() {
-		w.log(slog.LevelWarn, "the store is behind the tables in use: it was unavailable, or a backup was restored; keeping the current tables and storing them again",
-			slog.String("epoch", c.manifest.Epoch.String()), slog.String("store", e.Epoch.String()))
-	}
-	w.rebuildWithSameInputs(now)
 }
 
-// conditionChanged records a new Condition of this balancer, which may decide whether it leads.
-func (w *World) conditionChanged(now mono.Time, to Condition) {
-	w.cluster.condition = to
-	w.facts = nil
-	if w.cluster.doesWithoutStore() {
-		w.cluster.adoptUnconfirmed(now)
+// setCondition records a new Condition of this balancer, which may decide whether it leads.
+func (c *clusterState) setCondition(now mono.Time, to Condition) {
+	c.condition = to
+	if c.doesWithoutStore() {
+		c.adoptUnconfirmed(now)
 	}
-	w.rebuildWithSameInputs(now)
 }

@@ -83,10 +83,10 @@ func (w *World) sendGroups(now mono.Time) {
 	}
 	g.limitRanges(len(c.balancers))
 	if g.equal(&own.groups) {
-		own.groups = g // identical slices compare faster next time
+		own.setGroups(g) // identical slices compare faster next time
 		return
 	}
-	own.groups = g
+	own.setGroups(g)
 	w.groupsGap = 0
 	for i := range g.Pools {
 		w.groupsGap += time.Duration(len(g.Pools[i].Slots)+min(len(g.Pools[i].Ranges), rangesAsSlots)) * sendIntervalPerSlot

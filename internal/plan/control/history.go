@@ -1,8 +1,6 @@
 package control
 
 import (
-	"context"
-	"slices"
 	"time"
 
 	"roost/internal/core"
@@ -25,11 +23,6 @@ type Histories struct {
 
 // newcomerFor is how long a balancer counts as new.
 const newcomerFor = 15 * time.Second
-
-// Histories returns the history of each pool that has groups, for the next process or a peer.
-func (l *Loop) Histories(ctx context.Context) ([]moves.History, error) {
-	return read(ctx, l, func(w *World) []moves.History { return w.Histories(l.opts.Clock.Now()) })
-}
 
 // Histories returns the history of each pool that has groups, including connections that have just
 // closed.
@@ -68,13 +61,12 @@ func (w *World) receiveHistories(now mono.Time, e HistoriesReceived) {
 	if from == nil {
 		return
 	}
-	from.historyWanted = false
+	from.noteHistoriesFetched()
 	for _, h := range e.Pools {
 		if now.Sub(w.startedAt) >= newcomerFor {
 			h.Displaced = nil
 		}
-		from.histories = slices.DeleteFunc(from.histories, func(old moves.History) bool { return old.Pool == h.Pool })
-		from.histories = append(from.histories, h)
+		from.setHistory(h)
 		if p := w.poolOf(h.Pool); p != nil && p.mover != nil {
 			p.mover.reported = false
 		}
@@ -96,9 +88,6 @@ func (w *World) restoreHistories(pool core.PoolID, m *mover) {
 
 func (w *World) dropHistories(pool core.PoolID) {
 	for _, id := range w.cluster.balancers {
-		p := w.cluster.peers[id]
-		if len(p.histories) > 0 {
-			p.histories = slices.DeleteFunc(p.histories, func(h moves.History) bool { return h.Pool == pool })
-		}
+		w.cluster.peers[id].dropHistory(pool)
 	}
 }

@@ -1,7 +1,6 @@
 package control
 
 import (
-	"context"
 	"slices"
 
 	"roost/internal/core"
@@ -22,11 +21,6 @@ type UnhealthyNode struct {
 	Outage      outage.Summary `json:"outage"`
 	ByResponses bool           `json:"by_responses"`
 	Dead        bool           `json:"dead"`
-}
-
-// UnhealthyNodes returns Origin.Unhealthy for the next process.
-func (l *Loop) UnhealthyNodes(ctx context.Context) ([]UnhealthyNode, error) {
-	return read(ctx, l, func(w *World) []UnhealthyNode { return w.unhealthyNodes(l.opts.Clock.Now()) })
 }
 
 func (w *World) unhealthyNodes(now mono.Time) []UnhealthyNode {
@@ -65,11 +59,6 @@ func (w *World) restoreHealth(now mono.Time, p *pool, n *node, addr string) {
 		return
 	}
 	n.inherit(now, &u)
-}
-
-// AwaitsFirstChecks reports whether the start should wait for a health check.
-func (l *Loop) AwaitsFirstChecks(ctx context.Context) (bool, error) {
-	return read(ctx, l, (*World).awaitsFirstChecks)
 }
 
 // awaitsFirstChecks reads the views, because a result has no effect until it is published.

@@ -1,7 +1,6 @@
 package control
 
 import (
-	"log/slog"
 	"slices"
 	"time"
 
@@ -149,15 +148,9 @@ func (c *clusterState) stride(m *core.Manifest) uint64 {
 	return 1
 }
 
-// noteInterim records and logs whether this balancer is the interim leader.
-func (w *World) noteInterim(now mono.Time) {
-	c := &w.cluster
+// updateInterim records whether this balancer is the interim leader, and reports whether that has changed.
+func (c *clusterState) updateInterim(now mono.Time) (changed bool) {
 	was := c.interim
 	c.interim = c.isInterimLeader(now)
-	switch {
-	case c.interim && !was:
-		w.log(slog.LevelWarn, "this balancer leads without the store; pools still follow their node sources")
-	case was && !c.interim:
-		w.log(slog.LevelInfo, "this balancer no longer leads without the store")
-	}
+	return c.interim != was
 }

@@ -205,62 +205,6 @@ func (l *Loop) List(ctx context.Context, listing core.Listing) error {
 // Handle submits an event and waits until it has been processed.
 func (l *Loop) Handle(ctx context.Context, e Event) error { return l.await(ctx, message{event: e}) }
 
-// ClusterConfig calls [World.ClusterConfig].
-func (l *Loop) ClusterConfig(ctx context.Context) (*core.Config, []core.Listing, error) {
-	type found struct {
-		cfg      *core.Config
-		listings []core.Listing
-	}
-	f, err := read(ctx, l, func(w *World) (f found) {
-		f.cfg, f.listings = w.ClusterConfig()
-		return f
-	})
-	return f.cfg, f.listings, err
-}
-
-// SavedPeers returns the other members' current lists, to be saved for the next process.
-func (l *Loop) SavedPeers(ctx context.Context) ([]SavedPeer, error) {
-	return read(ctx, l, (*World).SavedPeers)
-}
-
-// CheckPeers returns a *core.ChangeError if another balancer could not read a change.
-func (l *Loop) CheckPeers(ctx context.Context, c core.Change) error {
-	// If the loop has ended, applying the change will report that.
-	refusal, _ := read(ctx, l, func(w *World) error { return w.checkPeers(c) })
-	return refusal
-}
-
-// InForce reports whether the table in effect reflects a change. That takes a moment if another
-// balancer is the leader.
-func (l *Loop) InForce(ctx context.Context, c core.Change) (bool, error) {
-	return read(ctx, l, func(w *World) bool { return w.inForce(c) })
-}
-
-// KnowsPeers calls [World.KnowsPeers].
-func (l *Loop) KnowsPeers(ctx context.Context) (bool, error) {
-	return read(ctx, l, (*World).KnowsPeers)
-}
-
-// UnknownNodes calls [World.UnknownNodes].
-func (l *Loop) UnknownNodes(ctx context.Context) (NodeNames, error) {
-	return read(ctx, l, (*World).UnknownNodes)
-}
-
-// Lend calls [World.Lend].
-func (l *Loop) Lend(ctx context.Context, names NodeNames) (Addresses, error) {
-	return read(ctx, l, func(w *World) Addresses { return w.Lend(names) })
-}
-
-// read runs f on the loop's goroutine and returns its result. If ctx is done first, f may still
-// run, but its result is discarded.
-func read[T any](ctx context.Context, l *Loop, f func(*World) T) (found T, err error) {
-	result := make(chan T, 1)
-	if err := l.await(ctx, message{read: func(w *World) { result <- f(w) }}); err != nil {
-		return found, err
-	}
-	return <-result, nil
-}
-
 // await submits a message and waits for its result.
 func (l *Loop) await(ctx context.Context, m message) error {
 	answer := make(chan error, 1)

@@ -68,8 +68,7 @@ func (w *World) installOrPropose(now mono.Time, plans map[core.PoolID]*plan) {
 		changed = append(changed, &stamped)
 	}
 	if c.hasStore() && !c.interim {
-		c.proposed = m
-		c.unconfirmed = &heldManifest{manifest: m, tables: tables}
+		c.propose(m, tables)
 		w.do(Propose{m, changed})
 		return
 	}
@@ -145,10 +144,24 @@ func (c *clusterState) unusedTables(plan map[core.PoolID]*core.Table) []*core.Ta
 	return left[:min(len(left), maxUnusedTables)]
 }
 
-// proposalFailed drops a rejected proposal. If this balancer still leads, it proposes again after
+// propose records that m has been sent to the shared store.
+func (c *clusterState) propose(m *core.Manifest, tables map[core.PoolID]*core.Table) {
+	c.proposed = m
+	c.unconfirmed = &heldManifest{manifest: m, tables: tables}
+}
+
+// confirmProposal ends the wait for the store, if e is the epoch of the pending proposal.
+func (c *clusterState) confirmProposal(e core.Epoch) {
+	if c.proposed != nil && e == c.proposed.Epoch {
+		c.proposed = nil
+		c.unconfirmed = nil
+		c.storeEpoch = e
+	}
+}
+
+// dropProposal drops a rejected proposal. If this balancer still leads, it proposes again after
 // proposeRetry.
-func (w *World) proposalFailed(now mono.Time, e core.Epoch) {
-	c := &w.cluster
+func (c *clusterState) dropProposal(now mono.Time, e core.Epoch) {
 	if c.proposed != nil && c.proposed.Epoch == e {
 		c.proposed = nil
 		c.unconfirmed = nil
@@ -161,9 +174,10 @@ func (w *World) proposalFailed(now mono.Time, e core.Epoch) {
 func (w *World) proposalUnconfirmed(now mono.Time, e core.Epoch) {
 	c := &w.cluster
 	if c.unconfirmed != nil && c.unconfirmed.manifest.Epoch == e {
-		c.condition.StoreFails = true // the next Tick would report that too late to prevent another proposal
-		w.conditionChanged(now, c.condition)
-		w.proposalFailed(now, e)
+		condition := c.condition
+		condition.StoreFails = true // the next Tick would report that too late to prevent another proposal
+		w.conditionChanged(now, condition)
+		c.dropProposal(now, e)
 	}
 }
 
@@ -203,11 +217,7 @@ func (c *clusterState) newerPeers() (newest []*peer) {
 // whole.
 func (w *World) receive(now mono.Time, m *core.Manifest, tables []*core.Table) {
 	c := &w.cluster
-	if c.proposed != nil && m.Epoch == c.proposed.Epoch {
-		c.proposed = nil
-		c.unconfirmed = nil
-		c.storeEpoch = m.Epoch
-	}
+	c.confirmProposal(m.Epoch)
 	if c.manifest != nil && m.Epoch.Compare(c.manifest.Epoch) <= 0 {
 		if m.Epoch == c.manifest.Epoch && !maps.Equal(m.Tables, c.manifest.Tables) {
 			w.log(slog.LevelError, "two sets of tables have the same version: a machine was copied while roost ran, or this is a bug", slog.String("epoch", m.Epoch.String()))
@@ -236,7 +246,12 @@ func (w *World) receive(now mono.Time, m *core.Manifest, tables []*core.Table) {
 
 // install puts m into effect on this balancer.
 func (w *World) install(m *core.Manifest, tables map[core.PoolID]*core.Table) {
-	c := &w.cluster
+	w.cluster.setManifest(m, tables)
+	w.facts = nil
+}
+
+// setManifest replaces the manifest and its tables, and drops the unreachable voters that m has removed.
+func (c *clusterState) setManifest(m *core.Manifest, tables map[core.PoolID]*core.Table) {
 	remaining := votersAndRetired(m)
 	for _, id := range votersAndRetired(c.manifest) {
 		if p := c.peers[id]; !slices.Contains(remaining, id) && (p == nil || !p.reachable) {
@@ -247,15 +262,20 @@ func (w *World) install(m *core.Manifest, tables map[core.PoolID]*core.Table) {
 	c.manifest = m
 	c.tables = tables
 	c.maxTerm = max(c.maxTerm, m.Epoch.Term)
-	w.facts = nil
 }
 
 // keepManifest emits a Keep action if this step installed a manifest. If the step installed
 // several, only the last is stored.
 func (w *World) keepManifest() {
-	c := &w.cluster
+	if k, ok := w.cluster.takeUnkept(); ok {
+		w.do(k)
+	}
+}
+
+// takeUnkept returns the manifest with its new tables, unless it has been passed on for storing.
+func (c *clusterState) takeUnkept() (k Keep, ok bool) {
 	if c.manifest == c.lastKept {
-		return
+		return k, false
 	}
 	var changed []*core.Table
 	for _, id := range slices.Sorted(maps.Keys(c.tables)) {
@@ -264,5 +284,5 @@ func (w *World) keepManifest() {
 		}
 	}
 	c.lastKept = c.manifest
-	w.do(Keep{c.manifest, changed})
+	return Keep{c.manifest, changed}, true
 }

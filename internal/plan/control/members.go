@@ -1,15 +1,12 @@
 package control
 
 import (
-	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
 	"time"
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/plan/tables/moves"
 )
 
 // State is the message in which a balancer reports its own state to its peers.
@@ -37,7 +34,9 @@ type State struct {
 // reachable. Building tables before all nodes are known would move keys twice.
 const syncTimeout = 5 * time.Second
 
-// clusterState holds a World's view of the other members and the state agreed with them.
+// clusterState holds a World's view of the other members and the state agreed with them. Any file may read its
+// fields, but only its own methods change them; a test checks that. They use nothing of pools or nodes, and emit no
+// actions. cluster_events.go connects them to the World.
 type clusterState struct {
 	self      core.Member
 	store     core.StoreID // ID of the shared store; zero if there is none
@@ -87,31 +86,6 @@ type clusterState struct {
 	rejoinBy  mono.Time // see isRejoining
 }
 
-// peer holds the state of one member, which may be this balancer.
-type peer struct {
-	member     core.Member
-	reachable  bool
-	since      mono.Time // when it last became reachable or unreachable
-	caughtUp   bool      // its State has arrived since then, and we have had a manifest of its term
-	forgotten  bool      // an operator has removed it permanently
-	state      State
-	lists      *Lists // nil if none were received
-	listsSaved bool   // lists were restored from disk, not received by this process
-	ceded      ceded
-	reports    map[nodeKey]NodeReport
-	lost       core.Incarnation // the incarnation that last became unreachable
-	voted      core.Incarnation // the last incarnation that was a voter
-	groups     Groups
-	histories  []moves.History     // not yet given to a planner; our own come from the previous process
-	memory     []core.MemoryReport // memory use of an agent's nodes
-
-	historyWanted bool // it has become reachable, and its histories have not been fetched since
-	lent          loan
-
-	announced   []core.Announcement
-	announcedBy core.Incarnation
-}
-
 func newClusterState(o Origin) clusterState {
 	c := clusterState{self: o.Self, store: o.Store, manifest: o.Manifest, lastKept: o.Manifest, tables: map[core.PoolID]*core.Table{}, timer: never, savedPeers: o.SavedPeers}
 	c.peers = map[core.MemberID]*peer{o.Self.ID: {member: o.Self, reachable: true, histories: slices.Clone(o.Histories)}}
@@ -131,9 +105,8 @@ func newClusterState(o Origin) clusterState {
 	return c
 }
 
-// updateMembers records which members are reachable by gossip.
-func (w *World) updateMembers(now mono.Time, members []core.Member) {
-	c := &w.cluster
+// setMembers records which members are reachable by gossip.
+func (c *clusterState) setMembers(now mono.Time, members []core.Member) {
 	c.noteIsolation(now)
 	reachable := map[core.MemberID]bool{c.self.ID: true}
 	for _, m := range members {
@@ -144,27 +117,7 @@ func (w *World) updateMembers(now mono.Time, members []core.Member) {
 			c.peers[m.ID] = p
 		}
 		if p.member.Incarnation != m.Incarnation {
-			// The member restarted. Its old lists stay in effect until it sends new ones.
-			p.state = State{}
-			p.reports = nil
-			p.since = now
-			p.forgotten = false
-			p.groups = Groups{}
-			p.memory = nil
-			p.caughtUp = false
-			for id, q := range c.peers {
-				if q.member.Incarnation == m.Incarnation { // it had another name during a name conflict
-					p.state = q.state
-					p.reports = q.reports
-					p.lists = q.lists
-					p.listsSaved = q.listsSaved
-					p.announced = q.announced
-					p.announcedBy = q.announcedBy
-					p.groups = q.groups
-					p.memory = q.memory
-					delete(c.peers, id)
-				}
-			}
+			c.restart(now, p, m.Incarnation)
 		}
 		p.member = m
 		if p.since == 0 {
@@ -192,110 +145,77 @@ func (w *World) updateMembers(now mono.Time, members []core.Member) {
 			c.balancers = append(c.balancers, id)
 		}
 	}
-	w.recheckNodes(now, func(nodeKey) bool { return true })
-	w.rebuildWithSameInputs(now)
 }
 
-// updatePeer records a message from a peer. The message may arrive before gossip lists the peer, in
-// which case it takes effect later.
-func (w *World) updatePeer(now mono.Time, e PeerMessage) {
-	c := &w.cluster
-	if e.From.ID == c.self.ID {
-		return
+// restart clears what belonged to a member's last process. Its old lists stay in effect until it sends new ones. If the
+// new process is known under another name, because of a name conflict, p takes over that entry.
+func (c *clusterState) restart(now mono.Time, p *peer, incarnation core.Incarnation) {
+	p.clearMessages()
+	p.since = now
+	p.forgotten = false
+	p.caughtUp = false
+	for id, q := range c.peers {
+		if q.member.Incarnation == incarnation {
+			p.state = q.state
+			p.reports = q.reports
+			p.lists = q.lists
+			p.listsSaved = q.listsSaved
+			p.announced = q.announced
+			p.announcedBy = q.announcedBy
+			p.groups = q.groups
+			p.memory = q.memory
+			delete(c.peers, id)
+		}
 	}
-	p := c.peers[e.From.ID]
+}
+
+// sender returns the peer that has sent a message, or nil if the message must be ignored. A message may arrive
+// before gossip lists its sender, in which case it takes effect later.
+func (c *clusterState) sender(now mono.Time, from core.Member) *peer {
+	if from.ID == c.self.ID {
+		return nil
+	}
+	p := c.peers[from.ID]
 	if p == nil {
-		p = &peer{member: e.From, since: now}
-		c.peers[e.From.ID] = p
+		p = &peer{member: from, since: now}
+		c.peers[from.ID] = p
 	}
-	if p.member.Incarnation != e.From.Incarnation && !p.reachable {
-		p.member = e.From
-		p.state = State{}
-		p.reports = nil
-		p.groups = Groups{}
-		p.memory = nil
+	if p.member.Incarnation != from.Incarnation && !p.reachable {
+		p.member = from
+		p.clearMessages()
 	}
-	if p.member.Incarnation != e.From.Incarnation {
-		return // stale message from the peer's previous process
+	if p.member.Incarnation != from.Incarnation {
+		return nil // the message is from the peer's previous process
 	}
-	switch body := e.Body.(type) {
-	case State:
-		w.updateState(now, p, body)
-	case Lists:
-		p.lists = &body
-		p.listsSaved = false
-		p.ceded = ceded{}
-		w.rebuildWithSameInputs(now)
-	case Announcements:
-		p.announced = body.Services
-		p.announcedBy = e.From.Incarnation
-		w.reportAnnouncers(now)
-	case Groups:
-		p.groups = body
-	case Histories:
-		if slices.Contains(body.For, c.self.Incarnation) {
-			w.receiveHistories(now, HistoriesReceived{e.From.ID, body.Pools})
-		}
-	case []core.MemoryReport:
-		p.memory = body
-	case []NodeReport:
-		w.updateReports(now, p, body)
-	}
+	return p
 }
 
-// updateState records a peer's State, and rebuilds the tables if the change may affect which
-// balancer leads.
-func (w *World) updateState(now mono.Time, p *peer, s State) {
-	c := &w.cluster
-	prev := p.state
-	confirmed := c.majorityConfirmed()
+// setState records a peer's State.
+func (c *clusterState) setState(p *peer, s State) {
 	p.state = s
-	w.facts = nil
 	c.noteCaughtUp()
-	if p.member.Roles&core.Balancer == 0 {
-		w.reportAnnouncers(now) // an agent's State only signals that it is leaving
-		return
-	}
-	if s.Store != c.store {
-		if prev == (State{}) || prev.Store != s.Store {
-			w.log(slog.LevelError, "balancers of one cluster must share one store: ignoring the tables of this peer", slog.String("member", string(p.member.ID)))
-			w.rebuildWithSameInputs(now) // take over the probes assigned to that peer
-		}
-		return
-	}
-	c.maxTerm = max(c.maxTerm, s.Epoch.Term)
-	if s.Draining != prev.Draining {
-		w.recheckNodes(now, c.isReported) // some reported nodes may be relayed through this peer
-	}
-	synced := s.Edits != prev.Edits && now.Sub(p.since) < syncTimeout
-	roleChanged := s.Condition != prev.Condition || s.Delegate != prev.Delegate || s.FormerName != prev.FormerName
-	mayChangeVoters := (!confirmed && c.majorityConfirmed()) || (s.Epoch.Term != prev.Epoch.Term && c.hasApplicants())
-	claimChanged := s.Lease != prev.Lease || s.Interim != prev.Interim
-	if synced || roleChanged || claimChanged || mayChangeVoters {
-		w.rebuildWithSameInputs(now)
+	if p.member.Roles&core.Balancer != 0 && s.Store == c.store {
+		c.maxTerm = max(c.maxTerm, s.Epoch.Term)
 	}
 }
 
-// forgetMember removes a balancer permanently at an operator's request. It refuses if the balancer
-// is still reachable.
-func (w *World) forgetMember(now mono.Time, id core.MemberID) {
-	c := &w.cluster
-	p := c.peers[id]
-	voter := slices.Contains(votersAndRetired(c.manifest), id)
-	switch {
-	case p != nil && p.reachable:
-		w.do(Refuse{fmt.Errorf("%s is still reachable: stop it first", id)})
-		return
-	case p == nil && !voter:
-		return
-	case p == nil:
-		p = &peer{member: core.Member{ID: id}, since: now}
-		c.peers[id] = p
+// forget marks an unreachable member as removed for good, and reports whether the member was known.
+func (c *clusterState) forget(now mono.Time, id core.MemberID) (known bool) {
+	if c.peers[id] == nil {
+		if !slices.Contains(votersAndRetired(c.manifest), id) {
+			return false
+		}
+		c.peers[id] = &peer{member: core.Member{ID: id}, since: now}
 	}
-	p.forgotten = true
-	w.log(slog.LevelInfo, "balancer removed from the cluster", slog.String("member", string(id)))
-	w.rebuildWithSameInputs(now)
+	c.peers[id].forgotten = true
+	return true
 }
+
+// leave makes this balancer announce that it will not return after its shutdown.
+func (c *clusterState) leave() { c.leaving = true }
+
+func (c *clusterState) setEditsDigest(d core.Digest) { c.editsDigest = d }
+func (c *clusterState) setWantsStrict(wants bool)    { c.wantsStrict = wants }
 
 // willNotReturn reports whether an unreachable member is gone for good, because an operator removed
 // it or it announced so before exiting.
@@ -312,60 +232,36 @@ func (c *clusterState) knownMembers() []core.MemberID {
 	return ids
 }
 
-// sendToPeers publishes the messages that have changed since they were last sent. The first node
-// report is sent immediately and further ones with the next tick, so that a thousand node failures
-// cause only a few messages.
-func (w *World) sendToPeers(now mono.Time, tick bool) {
-	c := &w.cluster
-	if c.self.ID == "" {
-		return
-	}
+// ownState returns the fields of this balancer's State that do not depend on its configuration, edits or tables.
+func (c *clusterState) ownState() State {
 	s := State{Epoch: c.epoch(), Store: c.store, Edits: c.editsDigest, Leaving: c.leaving, Condition: c.condition, UnreachableVoters: c.unreachableVoters()}
 	s.FineRanges = true
 	// Report ReadOnly when yielding, so that releases without support for duplicate names also skip
 	// this balancer as leader.
 	s.ReadOnly = s.ReadOnly || c.yields(c.self.ID)
-	s.Behind = w.missingState.behind
 	s.LacksPins = c.lacksPins
 	s.Lease = c.leaseTerm != 0
 	s.Interim = c.interim
 	s.Delegate = c.seat.Delegate
 	s.FormerName = c.formerName()
 	s.Retires = true
-	if w.cfg != nil {
-		s.Config = w.cfg.ClusterDigest.String()
-	}
-	if w.edits != nil && c.hasStore() {
-		s.Rev = w.edits.Rev
-	}
-	if s != c.lastState {
-		c.lastState = s
-		w.do(PublishTopic{s}) // even without a configuration, since peers wait for it
-	}
-	if w.cfg == nil {
-		return
-	}
-	if w.listsPending {
-		w.listsPending = false
-		w.do(PublishTopic{c.ownLists(w.cfg, w.listings)})
-	}
-	if w.reportsPending && (tick || now.Sub(w.reportedAt) >= tickEvery) {
-		w.reportsPending = false
-		w.reportedAt = now
-		w.do(PublishTopic{w.nodeReports()})
-		w.do(Targets{w.probeTargets()}) // all balancers probe reported nodes
-	}
+	return s
+}
+
+// noteSent records s as the last State that the peers got, and reports whether it differs from the one before.
+func (c *clusterState) noteSent(s State) (changed bool) {
+	changed = s != c.lastState
+	c.lastState = s
+	return changed
 }
 
 // setTimer schedules runTimers for time t, unless it is already due earlier.
 func (c *clusterState) setTimer(t mono.Time) { c.timer = min(c.timer, t) }
 
-// runTimers handles expired timeouts, such as dropping a member that has been unreachable for too
-// long.
-func (w *World) runTimers(now mono.Time) {
-	c := &w.cluster
+// expireTimer reports whether the timer is due. If so, it clears the timer and drops the members that have been unreachable for too long.
+func (c *clusterState) expireTimer(now mono.Time) bool {
 	if now < c.timer {
-		return
+		return false
 	}
 	c.timer = never
 	c.noteIsolation(now)
@@ -378,6 +274,5 @@ func (w *World) runTimers(now mono.Time) {
 			delete(c.peers, id)
 		}
 	}
-	w.recheckNodes(now, c.isReported)
-	w.rebuildWithSameInputs(now)
+	return true
 }

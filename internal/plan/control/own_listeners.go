@@ -95,10 +95,11 @@ func (c *clusterState) withoutListeners(cfg *core.Config, listings []core.Listin
 	return kept, notes
 }
 
-// setOwnListeners records the result of findOwnListeners, and reports a change to the peers.
-func (w *World) setOwnListeners(own map[string]string) {
-	w.listsPending = w.listsPending || !maps.Equal(own, w.cluster.ownListeners)
-	w.cluster.ownListeners = own
+// setOwnListeners records the result of findOwnListeners, and reports whether it has changed.
+func (c *clusterState) setOwnListeners(own map[string]string) (changed bool) {
+	changed = !maps.Equal(own, c.ownListeners)
+	c.ownListeners = own
+	return changed
 }
 
 // isConfigured reports whether l holds nodes from a configuration. Those may chain listeners on

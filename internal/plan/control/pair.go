@@ -90,24 +90,32 @@ func (c *clusterState) nextOfPair(now mono.Time, prev *core.Manifest) (voters, u
 	return voters, c.unreachableOf(awaited, voters)
 }
 
-// earnCredit applies rule 3.
-func (w *World) earnCredit(now mono.Time) {
-	c := &w.cluster
+// usage measures how much clients have used this balancer.
+type usage interface {
+	// countUses returns the requests so far, and the open long connections.
+	countUses() (requests, conns uint64)
+	// hasServedSince reports whether a client has got data from a node since t.
+	hasServedSince(t mono.Time) bool
+}
+
+// earnCredit adds this balancer's time of service while its partner is absent (rule 3). It reports whether the credit has
+// grown enough for a new manifest.
+func (c *clusterState) earnCredit(now mono.Time, isConfigured bool, used usage) (isDue bool) {
 	switch {
-	case w.cfg == nil || !c.isHalfOfPair() || c.isRejoining(now):
+	case !isConfigured || !c.isHalfOfPair() || c.isRejoining(now):
 		c.credit = credit{}
-		return
+		return false
 	case c.credit.countedAt == 0:
 		c.credit.countedAt = now
-		c.credit.requests, _ = w.countUses()
+		c.credit.requests, _ = used.countUses()
 	}
 	seconds := now.Sub(c.credit.countedAt) / time.Second
 	if seconds == 0 {
-		return
+		return false
 	}
 	c.credit.earned += uint64(seconds)
-	requests, conns := w.countUses()
-	if w.hasServedSince(c.credit.countedAt) {
+	requests, conns := used.countUses()
+	if used.hasServedSince(c.credit.countedAt) {
 		recent := requests - min(c.credit.requests, requests) // the sum falls when a node leaves
 		c.credit.newRequests += recent
 		// A balancer that is cut off from its clients keeps their connections for minutes, and nodes go on
@@ -117,38 +125,5 @@ func (w *World) earnCredit(now mono.Time) {
 	}
 	c.credit.requests = requests
 	c.credit.countedAt = now
-	if c.credit.isDue() && c.leads(now) {
-		w.rebuildWithSameInputs(now)
-	}
-}
-
-// yieldToPartner precedes the partner's manifest. If that replaces this balancer's own, its plans must go too. Otherwise
-// it would move slots back by them when it next leads.
-func (w *World) yieldToPartner() {
-	c := &w.cluster
-	if !c.hasTwoVoters() || c.hasStore() || c.epoch().Leader != c.self.Incarnation {
-		return
-	}
-	for _, p := range w.pools {
-		if p.mover != nil {
-			p.mover.ForgetLoans()
-		}
-	}
-}
-
-func (w *World) hasServedSince(t mono.Time) bool {
-	return slices.ContainsFunc(w.pools, func(p *pool) bool {
-		return slices.ContainsFunc(p.nodes, func(n *node) bool { return n.live.LastData.Load() >= t })
-	})
-}
-
-// countUses returns the requests so far, and the open long connections, of all nodes.
-func (w *World) countUses() (requests, conns uint64) {
-	for _, p := range w.pools {
-		for _, n := range p.nodes {
-			requests += n.live.Requests.Load()
-			conns += uint64(max(n.live.Conns.Load(), 0))
-		}
-	}
-	return requests, conns
+	return c.credit.isDue()
 }

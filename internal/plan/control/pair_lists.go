@@ -28,16 +28,16 @@ func (c *clusterState) isAbsentPartner(id core.MemberID) bool {
 	return c.hasTwoVoters() && c.isVoter(id) && !c.isReachable(id)
 }
 
-// updateCeded must be called before the configuration or the listings change. next is the coming configuration.
-func (w *World) updateCeded(now mono.Time, next *core.Config) {
-	c := &w.cluster
-	w.noteOwnNodes(now, next)
+// updateCeded updates the nodes that an absent partner cedes. It must be called before the configuration or the listings
+// change. cfg and listings are still in effect, and cfg is nil before the first one. next is the coming configuration.
+func (c *clusterState) updateCeded(now mono.Time, cfg, next *core.Config, listings []core.Listing) {
+	c.noteOwnNodes(now, cfg, next, listings)
 	for _, id := range votersAndRetired(c.manifest) {
 		p := c.peers[id]
 		switch {
-		case p == nil || w.cfg == nil:
+		case p == nil || cfg == nil:
 		case c.isAbsentPartner(id):
-			p.ceded.add(c.listedAt, w.ownSettingsOf(p))
+			p.ceded.add(c.listedAt, c.ownSettingsOf(p, cfg))
 			p.ceded.all = p.ceded.all || c.hasExpired(now, id)
 		case !p.reachable || p.ceded.nodes == nil:
 		case now.Sub(p.since) < syncTimeout: // it may be about to send new lists
@@ -49,9 +49,8 @@ func (w *World) updateCeded(now mono.Time, next *core.Config) {
 }
 
 // noteOwnNodes updates clusterState.listedAt and editedAt.
-func (w *World) noteOwnNodes(now mono.Time, next *core.Config) {
-	c := &w.cluster
-	if w.cfg == nil || !c.hasTwoVoters() {
+func (c *clusterState) noteOwnNodes(now mono.Time, cfg, next *core.Config, listings []core.Listing) {
+	if cfg == nil || !c.hasTwoVoters() {
 		c.listedAt = nil
 		c.editedAt = nil
 		return
@@ -63,9 +62,9 @@ func (w *World) noteOwnNodes(now mono.Time, next *core.Config) {
 	isOld := func(_ nodeKey, at mono.Time) bool { return now.Sub(at) > unnoticedFailure }
 	maps.DeleteFunc(c.listedAt, isOld)
 	maps.DeleteFunc(c.editedAt, isOld)
-	if next != w.cfg {
+	if next != cfg {
 		coming := entriesOf(next.Pools)
-		for key, e := range entriesOf(w.cfg.Pools) {
+		for key, e := range entriesOf(cfg.Pools) {
 			if coming[key] != e {
 				c.editedAt[key] = now
 			}
@@ -76,11 +75,11 @@ func (w *World) noteOwnNodes(now mono.Time, next *core.Config) {
 			c.listedAt[nodeKey{pool, nodes[i].ID}] = now
 		}
 	}
-	for i := range w.cfg.Pools {
-		note(w.cfg.Pools[i].ID, w.cfg.Pools[i].Intent.Nodes)
+	for i := range cfg.Pools {
+		note(cfg.Pools[i].ID, cfg.Pools[i].Intent.Nodes)
 	}
-	for i := range w.listings {
-		note(w.listings[i].Pool, w.listings[i].Nodes)
+	for i := range listings {
+		note(listings[i].Pool, listings[i].Nodes)
 	}
 }
 
@@ -104,16 +103,16 @@ func entriesOf(pools []core.Pool) map[nodeKey]fileEntry {
 }
 
 // ownSettingsOf returns the nodes that are in both files with different entries, apart from those just edited here.
-func (w *World) ownSettingsOf(partner *peer) map[nodeKey]bool {
+func (c *clusterState) ownSettingsOf(partner *peer, cfg *core.Config) map[nodeKey]bool {
 	if partner.lists == nil || partner.ceded.all {
 		return nil
 	}
 	differ := map[nodeKey]bool{}
-	own := entriesOf(w.cfg.Pools)
+	own := entriesOf(cfg.Pools)
 	for _, pool := range partner.lists.Pools {
 		for _, n := range pool.Intent.Nodes {
 			key := nodeKey{pool.ID, n.ID}
-			_, wasEdited := w.cluster.editedAt[key]
+			_, wasEdited := c.editedAt[key]
 			if mine, ok := own[key]; ok && mine != entryOf(&n) && !wasEdited {
 				differ[key] = true
 			}

@@ -74,14 +74,15 @@ func (w *World) applyEdits(now mono.Time, e *core.Edits) {
 	}
 	before := w.cluster.editsDigest
 	if c := &w.cluster; c.self.ID != "" && !c.hasStore() {
-		c.editsDigest, _ = replica.Digest(e) // the code that sends the edits reports this error
+		digest, _ := replica.Digest(e) // the code that sends the edits reports this error
+		c.setEditsDigest(digest)
 	}
 	if w.cfg == nil {
 		w.edits = e
 		return
 	}
 	if err := w.rebuild(now, w.cfg, e, w.listings); err != nil {
-		w.cluster.editsDigest = before
+		w.cluster.setEditsDigest(before)
 		w.do(Refuse{fmt.Errorf("apply edits: %w", err)})
 		return
 	}
@@ -155,7 +156,7 @@ func (w *World) rebuildWithSameInputs(now mono.Time) {
 func (w *World) rebuild(now mono.Time, cfg *core.Config, e *core.Edits, listings []core.Listing) error {
 	w.cluster.trackVoters(now)
 	w.noteInterim(now)
-	w.updateCeded(now, cfg)
+	w.cluster.updateCeded(now, w.cfg, cfg, w.listings)
 	all, sources := w.cluster.addPeerLists(cfg, listings)
 	own := w.findOwnListeners(cfg, sources)
 	sources, leftOut := w.cluster.withoutListeners(all, sources, own)
@@ -168,10 +169,10 @@ func (w *World) rebuild(now mono.Time, cfg *core.Config, e *core.Edits, listings
 		notes[id] = append(lines, notes[id]...)
 	}
 	wantedStrict := w.cluster.wantsStrict
-	w.cluster.wantsStrict = slices.ContainsFunc(merged, func(p core.Pool) bool { return p.Intent.Policy.Owner == core.Strict })
+	w.cluster.setWantsStrict(slices.ContainsFunc(merged, func(p core.Pool) bool { return p.Intent.Policy.Owner == core.Strict }))
 	plans, err := w.planTables(now, cfg.Cluster, merged, len(cfg.Pools))
 	if err != nil {
-		w.cluster.wantsStrict = wantedStrict
+		w.cluster.setWantsStrict(wantedStrict)
 		return err
 	}
 
@@ -181,9 +182,9 @@ func (w *World) rebuild(now mono.Time, cfg *core.Config, e *core.Edits, listings
 	}
 	newLists := cfg != w.cfg || len(listings) != len(w.listings) || (len(listings) > 0 && &listings[0] != &w.listings[0])
 	asked := newLists || e != w.edits // the caller expects a snapshot, even an identical one
-	w.listsPending = w.listsPending || newLists
-	w.setOwnListeners(own)
-	w.updateAgentNodes()
+	newListeners := w.cluster.setOwnListeners(own)
+	newAgentNodes := w.cluster.updateAgentNodes()
+	w.listsPending = w.listsPending || newLists || newListeners || newAgentNodes
 	w.cfg = cfg
 	w.edits = e
 	w.listings = listings

@@ -24,19 +24,23 @@ func (TookOver) event() {}
 
 // takeOver starts the timeouts that could not run while the old process had the gossip port.
 func (w *World) takeOver(now mono.Time) {
-	c := &w.cluster
-	c.replacing = false
-	c.rejoinBy = now.Add(rejoinTimeout)
+	w.cluster.beginRejoin(now)
 	if w.censusBy == never {
 		w.censusBy = now.Add(censusWait)
-	}
-	for key := range c.reported {
-		c.reported[key] = c.rejoinBy // the peers' reports may take until then
 	}
 	for _, p := range w.pools {
 		p.majorityWaitEnd = now.Add(core.MajorityWait)
 	}
 	w.rebuildWithSameInputs(now)
+}
+
+// beginRejoin starts the wait for the peers, once the replaced process has left gossip.
+func (c *clusterState) beginRejoin(now mono.Time) {
+	c.replacing = false
+	c.rejoinBy = now.Add(rejoinTimeout)
+	for key := range c.reported {
+		c.reported[key] = c.rejoinBy // the peers' reports may take until then
+	}
 }
 
 // isRejoining reports whether this process has just replaced another, and expects to reach its peers

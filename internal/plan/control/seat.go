@@ -2,8 +2,6 @@ package control
 
 import (
 	"cmp"
-	"context"
-	"log/slog"
 	"slices"
 	"time"
 
@@ -111,25 +109,16 @@ func (c *clusterState) castBy(voter core.MemberID) core.MemberID {
 // AdmissionWait is how long a balancer that shuts down waits while [World.MayBeAdmitted] is true.
 const AdmissionWait = 2 * time.Second
 
-// MayBeAdmitted reports whether the leader may be making this balancer a voter, or has a list of voters that
-// has not arrived yet. FinalSeat would then lend nothing, although the others might need the vote.
-func (w *World) MayBeAdmitted() bool {
-	c := &w.cluster
+// mayBeAdmitted reports whether this balancer may become a voter without learning of it in time; see [World.MayBeAdmitted].
+func (c *clusterState) mayBeAdmitted() bool {
 	if c.hasStore() || len(c.balancers) == 1 || c.seat.Delegate != "" {
 		return false
 	}
 	return !c.isVoter(c.self.ID) || slices.ContainsFunc(c.balancers, func(id core.MemberID) bool { return !c.isPresent(id) })
 }
 
-// MayBeAdmitted calls [World.MayBeAdmitted] on the loop's goroutine.
-func (l *Loop) MayBeAdmitted(ctx context.Context) (bool, error) {
-	return read(ctx, l, (*World).MayBeAdmitted)
-}
-
-// FinalSeat returns the Seat to save at the end of a shutdown. A Tick must have reported Draining, and the
-// peers must have had time to receive that. Of two that stop together, at least one then knows about the other.
-func (w *World) FinalSeat(now mono.Time) Seat {
-	c := &w.cluster
+// finalSeat returns the Seat with which this balancer stops. It lends the vote if the others would have no majority without it.
+func (c *clusterState) finalSeat(now mono.Time) Seat {
 	seat := c.seatToSave()
 	seat.Stopped = true
 	canLend := !c.hasStore() && seat.Delegate == "" && c.isVoter(c.self.ID) && c.hasMajority()
@@ -166,29 +155,18 @@ func (p *peer) mayBeNewcomer(now mono.Time) bool {
 	return p.member.Roles&core.Balancer != 0 && recent && !retired
 }
 
-// FinalSeat calls [World.FinalSeat] on the loop's goroutine.
-func (l *Loop) FinalSeat(ctx context.Context) (Seat, error) {
-	return read(ctx, l, func(w *World) Seat { return w.FinalSeat(l.opts.Clock.Now()) })
-}
-
-// stop publishes the final Seat of this process.
-func (w *World) stop(now mono.Time, seat Seat) {
-	c := &w.cluster
-	if seat.Delegate != c.seat.Delegate {
-		w.log(slog.LevelInfo, "lending this balancer's vote, because the others would have no majority", slog.String("member", string(seat.Delegate)))
-	}
+// stop makes seat the final Seat of this process, which has already saved it.
+func (c *clusterState) stop(seat Seat) {
 	c.seat = seat
 	c.savedSeat = seat
 	c.stopping = true
-	w.rebuildWithSameInputs(now)
 }
 
-// resetSeat gives this balancer an ordinary Seat again, once a former name or a delegate is obsolete.
-func (w *World) resetSeat(now mono.Time) {
-	c := &w.cluster
+// resetSeat gives this balancer an ordinary Seat again, once a former name or a delegate is obsolete. It reports whether it has.
+func (c *clusterState) resetSeat() (changed bool) {
 	own := Seat{Member: c.self.ID}
 	if c.seat == own || c.stopping {
-		return
+		return false
 	}
 	obsolete := !c.isVoter(c.seat.Member) || c.isReachable(c.formerName()) ||
 		(c.seat.Delegate != "" && !slices.Contains(votersAndRetired(c.manifest), c.seat.Delegate))
@@ -199,27 +177,22 @@ func (w *World) resetSeat(now mono.Time) {
 	}
 	if obsolete {
 		c.seat = own
-		w.rebuildWithSameInputs(now)
 	}
+	return obsolete
 }
 
-// keepSeat emits SeatChanged in the first step, and whenever the Seat has changed.
-func (w *World) keepSeat() {
-	c := &w.cluster
-	if seat := c.seatToSave(); seat != c.savedSeat && !c.hasStore() {
-		c.savedSeat = seat
-		w.do(SeatChanged{seat})
+// takeUnsavedSeat returns the Seat to save in the first step, and whenever it has changed.
+func (c *clusterState) takeUnsavedSeat() (seat Seat, ok bool) {
+	seat = c.seatToSave()
+	if seat == c.savedSeat || c.hasStore() {
+		return seat, false
 	}
+	c.savedSeat = seat
+	return seat, true
 }
 
 func (c *clusterState) seatToSave() Seat {
 	seat := c.seat
 	seat.LacksPins = c.lacksPins
 	return seat
-}
-
-// Knows reports whether a member is reachable or still awaited. Unlike Status, it includes balancers
-// that have shut down and lost their vote.
-func (l *Loop) Knows(ctx context.Context, id core.MemberID) (bool, error) {
-	return read(ctx, l, func(w *World) bool { return slices.Contains(w.cluster.knownMembers(), id) })
 }

@@ -159,7 +159,7 @@ func (w *World) Step(now mono.Time, e Event) []Action {
 	case LeaseChanged:
 		w.leaseChanged(now, e)
 	case ProposalFailed:
-		w.proposalFailed(now, e.Epoch)
+		w.cluster.dropProposal(now, e.Epoch)
 	case ProposalUnconfirmed:
 		w.proposalUnconfirmed(now, e.Epoch)
 	case MemberForgotten:
@@ -173,7 +173,7 @@ func (w *World) Step(now mono.Time, e Event) []Action {
 		w.offset = e.Offset
 		w.rebuildWithSameInputs(now) // for the times in the status
 	case Leaving:
-		w.cluster.leaving = true
+		w.cluster.leave()
 	case TookOver:
 		w.takeOver(now)
 	case Stopping:
