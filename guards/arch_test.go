@@ -37,12 +37,22 @@ cli
 
 // Pure packages hold the decision logic. They take time and random numbers as arguments, start no goroutine, and import only other pure packages.
 var (
-	pure = strings.Fields(`core core/keymemory core/keymemory/keytable core/keyload core/mono core/sourcekind compat/frozen
+	pure = strings.Fields(`
+		core core/keyload core/keymemory core/keymemory/keytable core/mono core/sourcekind
 		format/dburl format/dockerrun format/htpasswd format/human format/pki format/proxyproto format/textfile
-		traffic/pick/admit traffic/engine/buffer traffic/engine/conncount traffic/compress traffic/engine/sockbuf traffic/auth/forwardauth traffic/protocol/h1 traffic/protocol/h2 traffic/protocol/mqtt traffic/pick traffic/proxy traffic/mpsc traffic/rate traffic/pick/retry traffic/protocol/redirect traffic/route
-		traffic/auth/jwt traffic/route/keyhint config/unreachable traffic/protocol/sniff traffic/pick/sticky traffic/observe/hitrate traffic/protocol/wsframe
-		plan/announcements plan/catchup plan/health plan/edits/intent plan/loads plan/tables/moves plan/health/outage plan/health/outlier plan/tables/place plan/tables/preview plan/edits/replica plan/tables/rollout
-		admin/api admin/problems render services/lifecycle cluster/seeds/seedlist cluster/certs/renewal discover/nodelist`)
+		traffic/auth/forwardauth traffic/auth/jwt traffic/compress traffic/engine/buffer traffic/engine/conncount traffic/engine/sockbuf
+		traffic/mpsc traffic/observe/hitrate traffic/pick traffic/pick/admit traffic/pick/retry traffic/pick/sticky traffic/protocol/h1
+		traffic/protocol/h2 traffic/protocol/mqtt traffic/protocol/redirect traffic/protocol/sniff traffic/protocol/wsframe traffic/proxy
+		traffic/rate traffic/route traffic/route/keyhint
+		plan/announcements plan/catchup plan/edits/intent plan/edits/replica plan/health plan/health/outage plan/health/outlier plan/loads
+		plan/tables/moves plan/tables/place plan/tables/preview plan/tables/rollout
+		render
+		config/unreachable
+		admin/api admin/problems
+		services/lifecycle
+		cluster/certs/renewal cluster/seeds/seedlist
+		discover/nodelist
+		compat/frozen`)
 	banned = []string{"net", "net/http", "os", "os/exec", "database/sql", "log", "log/slog", "math/rand", "math/rand/v2",
 		"crypto/rand", "syscall", "unsafe", "runtime", "context", "sync"}
 )
@@ -239,32 +249,63 @@ func TestRootPackageDependsOnlyOnPurePackages(t *testing.T) {
 }
 
 func TestTidy(t *testing.T) {
+	for name, p := range load(t) {
+		for _, file := range p.files {
+			for _, decl := range file.Decls {
+				if f, ok := decl.(*ast.FuncDecl); ok && f.Recv == nil && f.Name.Name == "init" {
+					t.Errorf("%v: init functions are not allowed", p.fset.Position(f.Pos()))
+				}
+			}
+			if slices.Contains(pure, name) && name != "core/mono" { // like package time, mono has both the types and the clock
+				checkPurity(t, p.fset, file, name)
+			}
+		}
+	}
+}
+
+// checkPurity fails the test if a file reads a clock or has a go statement. name is for the message.
+func checkPurity(t *testing.T, fset *token.FileSet, file *ast.File, name string) {
+	t.Helper()
 	clock := map[string][]string{
 		"time": {"Now", "Since", "Until", "Sleep", "After", "AfterFunc", "NewTimer", "NewTicker", "Tick"},
 		"mono": {"Now", "Read", "CurrentOffset"},
 	}
-	for name, p := range load(t) {
-		isPure := slices.Contains(pure, name) && name != "core/mono" // like package time, it has both the types and the clock
-		for _, file := range p.files {
-			ast.Inspect(file, func(n ast.Node) bool {
-				switch n := n.(type) {
-				case *ast.FuncDecl:
-					pos := p.fset.Position(n.Pos())
-					if n.Recv == nil && n.Name.Name == "init" {
-						t.Errorf("%v: init functions are not allowed", pos)
-					}
-				case *ast.GoStmt:
-					if isPure {
-						t.Errorf("%v: %s is pure; it may not start goroutines", p.fset.Position(n.Pos()), name)
-					}
-				case *ast.SelectorExpr:
-					if x, ok := n.X.(*ast.Ident); ok && isPure && slices.Contains(clock[x.Name], n.Sel.Name) {
-						t.Errorf("%v: %s is pure; it must take the time as an argument", p.fset.Position(n.Pos()), name)
-					}
-				}
-				return true
-			})
+	ast.Inspect(file, func(n ast.Node) bool {
+		switch n := n.(type) {
+		case *ast.GoStmt:
+			t.Errorf("%v: %s is pure; it may not start goroutines", fset.Position(n.Pos()), name)
+		case *ast.SelectorExpr:
+			if x, ok := n.X.(*ast.Ident); ok && slices.Contains(clock[x.Name], n.Sel.Name) {
+				t.Errorf("%v: %s is pure; it must take the time as an argument", fset.Position(n.Pos()), name)
+			}
 		}
+		return true
+	})
+}
+
+// Package control has both the decisions of the control plane and the loop that drives them. Only the loop's files may
+// wait, read the clock or do I/O.
+func TestOnlyTheLoopOfControlIsImpure(t *testing.T) {
+	allowed := map[string][]string{
+		"":                 {"log/slog"}, // for the attributes of Log actions
+		"listeners.go":     {"net"},      // to split addresses
+		"own_listeners.go": {"net"},
+		"tables.go":        {"runtime", "sync"}, // to build tables on all cores
+	}
+	control := load(t)["plan/control"]
+	for _, file := range control.files {
+		name := filepath.Base(control.fset.Position(file.Pos()).Filename)
+		if strings.HasPrefix(name, "loop") {
+			continue
+		}
+		for _, spec := range file.Imports {
+			imp, _ := strconv.Unquote(spec.Path.Value)
+			isImpure := slices.Contains(banned, imp) || (strings.HasPrefix(imp, module+"/") && !slices.Contains(pure, short(imp)))
+			if isImpure && !slices.Contains(allowed[""], imp) && !slices.Contains(allowed[name], imp) {
+				t.Errorf("plan/control/%s may not import %s; only the files of Loop may", name, imp)
+			}
+		}
+		checkPurity(t, control.fset, file, "plan/control/"+name)
 	}
 }
 

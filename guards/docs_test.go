@@ -126,3 +126,27 @@ func TestTheArchitecturePageListsEveryFolder(t *testing.T) {
 		t.Errorf("%s lists the folders\n%q\nwant those of internal/ in import order, and then the others by name:\n%q", page, listed, want)
 	}
 }
+
+func TestTheArchitecturePageListsEveryGroup(t *testing.T) {
+	const page = "docs/dev/architecture.md"
+	_, section, _ := strings.Cut(prose(t, page), "| group |")
+	table, _, _ := strings.Cut(section, "\n\n")
+	var listed []string
+	for _, row := range regexp.MustCompile("(?m)^\\| `([^`]+)` \\|.*\\|(.*)\\|$").FindAllStringSubmatch(table, -1) {
+		listed = append(listed, row[1])
+		for _, below := range regexp.MustCompile("`([^`]+)`").FindAllStringSubmatch(row[2], -1) {
+			listed = append(listed, row[1]+"/"+below[1])
+		}
+	}
+	var want []string
+	for name := range load(t) {
+		if depth := strings.Count(name, "/"); (group(name) == "traffic" || group(name) == "plan") && (depth == 1 || depth == 2) {
+			want = append(want, name)
+		}
+	}
+	slices.Sort(listed)
+	slices.Sort(want)
+	if !slices.Equal(listed, want) {
+		t.Errorf("%s lists the groups and packages\n%q\nwant\n%q", page, listed, want)
+	}
+}

@@ -6,7 +6,10 @@ import (
 	"io/fs"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
+	"reflect"
+	"strconv"
 	"strings"
 
 	"roost/e2e/releasetest"
@@ -155,8 +158,28 @@ func copyModels(checkout string) error {
 		if err != nil {
 			return err
 		}
-		return os.WriteFile(filepath.Join(checkout, path), text, 0o644)
+		return os.WriteFile(filepath.Join(checkout, path), inTermsOf(checkout, text), 0o644)
 	})
+}
+
+// inTermsOf adapts a file to a checkout from before release 0.10.0, whose packages had other paths and names.
+func inTermsOf(checkout string, text []byte) []byte {
+	if _, err := os.Stat(filepath.Join(checkout, "internal/traffic/reactor")); err != nil {
+		return text
+	}
+	module := strings.TrimSuffix(reflect.TypeFor[play.Program]().PkgPath(), folder+"/play")
+	pairs := []string{"result.MachineAnswered", "result.Refused"}
+	for now, was := range map[string]string{
+		"traffic/engine":        "traffic/reactor",
+		"traffic/engine/kernel": "traffic/kernel",
+		"plan/health/probe":     "plan/probe",
+		"plan/tables/moves":     "plan/moves",
+		"core/keymemory":        "core/choices",
+		"cluster/keysync":       "cluster/remember",
+	} {
+		pairs = append(pairs, strconv.Quote(module+"internal/"+now), path.Base(now)+" "+strconv.Quote(module+"internal/"+was))
+	}
+	return []byte(strings.NewReplacer(pairs...).Replace(string(text)))
 }
 
 // command runs a program, and returns its output.

@@ -3,6 +3,9 @@
 //
 // Package pick reads and writes a [Memory] on the request path, without locks. A
 // [Sharer] sends the changed entries to the other balancers.
+//
+// The feature has three layers. Package keytable is the hash table, this package has the rules, and
+// cluster/keysync does the I/O: gossip, and the files for the next start.
 package keymemory
 
 import (

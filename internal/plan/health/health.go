@@ -7,6 +7,10 @@
 //
 // Times must come from a monotonic clock. Callers must call Tick regularly; otherwise ejections do
 // not end and slow start does not advance.
+//
+// This package answers whether a node gets new keys. The packages below it complete the model in
+// docs/dev/failures.md: probe runs the checks, outlier decides how many keys the node gets, and outage whether it
+// keeps its sessions and rooms.
 package health
 
 import (

@@ -4,7 +4,9 @@
 // represented as a connection without a socket (h2_stream.go) and takes the same code path as
 // HTTP/1.1.
 //
-// Package kernel makes the system calls, buffer recycles memory, and compress/workers compresses.
+// The packages below this one serve only the engine. Package kernel makes the system calls, buffer recycles memory,
+// sockbuf sizes the buffers of sockets, and conncount counts long connections for the control plane. Packages
+// enginetest and difftest drive the engine in tests.
 //
 // Start with engine.go, loop.go and http_exchange.go. Each event-driven file begins with a list of
 // its functions in call order.

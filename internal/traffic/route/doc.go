@@ -1,10 +1,13 @@
 // Package route finds a request's route, extracts its key, and builds its new target and header
 // fields. Routes are compiled once from the operator's configuration into data that is interpreted for each request.
 //
+// The packages below this one also deal with keys. Package lookup asks a service for the key of a value, and keyhint
+// finds the name that an operator has probably meant when requests have no key.
+//
 // The same route and request yield the same key on every balancer and at any time, except for the
 // time claims in a JWT. Matching and key extraction take no locks and retain no memory. They
 // allocate only in four bounded cases: normalizing a path, looking up a path that resembles dozens of
-// patterns, returning a regular expression's result, and verifying a JWT's signature.
+// patterns, returning a regular expression's result, and verifying the signature of a new JWT.
 //
 // Paths are matched and used as keys in a normal form of the raw target. Percent-encoded unreserved
 // octets (RFC 3986, 2.3) are decoded, the hex digits of all other escapes become upper case, and a

@@ -1,0 +1,13 @@
+// Package plan holds no code. Its subpackages are the control plane, which decides which nodes exist, which are healthy,
+// and which keys they get.
+//
+//	control        the loop that calls all others, agrees with other balancers, and publishes snapshots
+//	edits          the operators' changes, and the desired state that results
+//	tables         the tables that give each key its nodes
+//	health         whether a node works, and what it keeps if it does not
+//	loads          the recent load of nodes and keys
+//	announcements  which of the services that agents announce are served
+//	catchup        when a balancer fetches state that it has missed
+//
+// The control plane never imports the data path.
+package plan
