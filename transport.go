@@ -131,8 +131,8 @@ type exchange struct {
 func (x *exchange) run() (resp *http.Response, err error) {
 	err = ErrNoNodes
 	for retry := true; retry; {
-		attempt, refusal := pick.Begin(&x.view.pool, x.key, &x.tried, rand.Uint64(), mono.Now())
-		if refusal != core.NotRefused {
+		attempt, obstacle := pick.Begin(&x.view.pool, x.key, &x.tried, rand.Uint64(), mono.Now())
+		if obstacle != core.NoObstacle {
 			break
 		}
 		if resp != nil {

@@ -383,7 +383,7 @@ func (b *balancer) probe(key nodeKey, o *target) {
 	if !ok && !refused {
 		delay = o.Settings.Timeout
 	}
-	r := core.ProbeResult{Pool: o.Pool, Node: o.Node, Addr: o.Addr, OK: ok, Refused: refused}
+	r := core.ProbeResult{Pool: o.Pool, Node: o.Node, Addr: o.Addr, OK: ok, MachineAnswered: refused}
 	if !ok {
 		r.Reason = "no answer"
 	} else if o.Settings.Kind == core.HealthHTTP {

@@ -145,11 +145,11 @@ func (f *fleet) takesDevices(b *balancer) bool {
 	if !b.serves() {
 		return false
 	}
-	a, refusal := pick.Begin(b.devicePool(), &f.groups[0].key, &pick.Request{}, 0, b.clock())
-	if refusal == core.NotRefused {
+	a, obstacle := pick.Begin(b.devicePool(), &f.groups[0].key, &pick.Request{}, 0, b.clock())
+	if obstacle == core.NoObstacle {
 		pick.Release(&a)
 	}
-	return refusal == core.NotRefused
+	return obstacle == core.NoObstacle
 }
 
 // checkSettled checks where devices are a minute after the last fault. allAgree has already checked that

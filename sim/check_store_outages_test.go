@@ -38,13 +38,13 @@ func (o *storeOutage) awaitTableInFlight() {
 }
 
 func (o *storeOutage) checkRoute(b *balancer, g *group, want *node) {
-	a, refusal := pick.Begin(b.devicePool(), &g.key, &pick.Request{}, 0, b.clock())
-	if refusal == core.NotRefused {
+	a, obstacle := pick.Begin(b.devicePool(), &g.key, &pick.Request{}, 0, b.clock())
+	if obstacle == core.NoObstacle {
 		pick.Release(&a)
 	}
 	switch n := o.ownerIn(b.devicePool(), g); {
-	case refusal != core.NotRefused || !o.isListed(o.node(a.ID)) || !o.isListed(n):
-		o.check.fail("%s sends the %s %s to %q, with the refusal %v; want one of %v", b.id, o.kind, g.key.Bytes, a.ID, refusal, idsOf(o.registry))
+	case obstacle != core.NoObstacle || !o.isListed(o.node(a.ID)) || !o.isListed(n):
+		o.check.fail("%s sends the %s %s to %q, with the refusal %v; want one of %v", b.id, o.kind, g.key.Bytes, a.ID, obstacle, idsOf(o.registry))
 	case n != want:
 		o.check.fail("%s has the %s %s on %s, unlike the first balancer", b.id, o.kind, g.key.Bytes, n.id)
 	}

@@ -25,8 +25,8 @@ func (sim *simulation) sendRequest(c *client) {
 	for range p.Settings.MaxTries {
 		k := c.key
 		b.hadRequest = true
-		a, refusal := pick.Begin(p, &k, &tried, sim.rnd.Uint64(), b.clock())
-		if refusal != core.NotRefused {
+		a, obstacle := pick.Begin(p, &k, &tried, sim.rnd.Uint64(), b.clock())
+		if obstacle != core.NoObstacle {
 			return
 		}
 		ok, _ := sim.probe(b, sim.node(a.ID))

@@ -295,8 +295,8 @@ func (t *tenancy) request(b *balancer, n *tenant) bool {
 	b.hadRequest = true
 	var tried pick.Request
 	for range p.Settings.MaxTries {
-		a, refusal := pick.Begin(p, &core.Key{Bytes: []byte(n.name)}, &tried, t.rnd.Uint64(), b.clock())
-		if refusal != core.NotRefused {
+		a, obstacle := pick.Begin(p, &core.Key{Bytes: []byte(n.name)}, &tried, t.rnd.Uint64(), b.clock())
+		if obstacle != core.NoObstacle {
 			return false
 		}
 		pick.Release(&a)
@@ -313,8 +313,8 @@ func (t *tenancy) request(b *balancer, n *tenant) bool {
 // checkNodes checks the first choice of a new snapshot for every tenant.
 func (t *tenancy) checkNodes(b *balancer, p *core.PoolView) {
 	for _, n := range t.tenants {
-		a, refusal := pick.Begin(p, &core.Key{Bytes: []byte(n.name)}, &pick.Request{}, 0, b.clock())
-		if refusal == core.NotRefused {
+		a, obstacle := pick.Begin(p, &core.Key{Bytes: []byte(n.name)}, &pick.Request{}, 0, b.clock())
+		if obstacle == core.NoObstacle {
 			pick.Release(&a)
 			t.checkNode(b, n, a.ID)
 		}

@@ -79,7 +79,7 @@ func (f *fleet) wake(g *group) {
 		f.after(time.Second, func() { f.wake(g) })
 		return
 	}
-	if a, refusal := pick.Begin(b.devicePool(), &g.key, &pick.Request{}, 0, b.clock()); refusal == core.NotRefused {
+	if a, obstacle := pick.Begin(b.devicePool(), &g.key, &pick.Request{}, 0, b.clock()); obstacle == core.NoObstacle {
 		pick.Release(&a)
 		if ok, _ := f.probe(b, f.node(a.ID)); ok {
 			a.Pool.NoteUse(a.Key)
@@ -104,8 +104,8 @@ func (f *fleet) connect(d *batch) {
 }
 
 func (f *fleet) dial(b *balancer, d *batch) bool {
-	a, refusal := pick.Begin(b.devicePool(), &d.group.key, &pick.Request{}, 0, b.clock())
-	if refusal != core.NotRefused {
+	a, obstacle := pick.Begin(b.devicePool(), &d.group.key, &pick.Request{}, 0, b.clock())
+	if obstacle != core.NoObstacle {
 		return false
 	}
 	pick.Release(&a)
@@ -125,7 +125,7 @@ func (f *fleet) dial(b *balancer, d *batch) bool {
 	}
 	f.checkArrival(b, d, n)
 	isNew := d.node == nil
-	flees := a.Why == core.WhyPanic || a.Node != b.devicePool().Table.Owner(nil, a.Key)
+	flees := a.Why == core.WhyLastResort || a.Node != b.devicePool().Table.Owner(nil, a.Key)
 	d.at = b
 	d.node = n
 	d.live = a.Live

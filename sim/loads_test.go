@@ -31,8 +31,8 @@ func (sim *simulation) sendLongRequests() {
 		return
 	}
 	b.hadRequest = true
-	a, refusal := pick.Begin(&b.snap.Pools[0], &core.Key{Bytes: []byte(hotKey)}, &pick.Request{}, sim.loadRnd.Uint64(), b.clock())
-	if refusal == core.NotRefused {
+	a, obstacle := pick.Begin(&b.snap.Pools[0], &core.Key{Bytes: []byte(hotKey)}, &pick.Request{}, sim.loadRnd.Uint64(), b.clock())
+	if obstacle == core.NoObstacle {
 		sim.after(time.Duration(sim.loadRnd.Int64N(int64(longRequest))), func() { pick.Release(&a) })
 	}
 }

@@ -124,8 +124,8 @@ func (o *outages) keepRequesting(longestGap time.Duration) {
 func (o *outages) request(g *group) {
 	b := o.someBalancer()
 	b.hadRequest = true
-	a, refusal := pick.Begin(b.devicePool(), &g.key, &pick.Request{}, 0, b.clock())
-	if refusal != core.NotRefused {
+	a, obstacle := pick.Begin(b.devicePool(), &g.key, &pick.Request{}, 0, b.clock())
+	if obstacle != core.NoObstacle {
 		return
 	}
 	pick.Release(&a)

@@ -225,9 +225,9 @@ func (p *pair) request(g *group) *node {
 		return nil
 	}
 	b.hadRequest = true
-	a, refusal := pick.Begin(b.devicePool(), &g.key, &pick.Request{}, 0, b.clock())
-	if refusal != core.NotRefused {
-		p.check.fail("%s refuses the tenant %s: %v", b.id, g.key.Bytes, refusal)
+	a, obstacle := pick.Begin(b.devicePool(), &g.key, &pick.Request{}, 0, b.clock())
+	if obstacle != core.NoObstacle {
+		p.check.fail("%s refuses the tenant %s: %v", b.id, g.key.Bytes, obstacle)
 		return nil
 	}
 	a.Live.Requests.Add(1)

@@ -174,7 +174,7 @@ func (o *storeOutage) addKeys() {
 		o.keys = append(o.keys, g)
 		b := o.someBalancer()
 		b.hadRequest = true
-		if a, refusal := pick.Begin(b.devicePool(), &g.key, &pick.Request{}, 0, b.clock()); refusal == core.NotRefused {
+		if a, obstacle := pick.Begin(b.devicePool(), &g.key, &pick.Request{}, 0, b.clock()); obstacle == core.NoObstacle {
 			pick.Release(&a)
 		}
 	}

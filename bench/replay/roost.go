@@ -162,7 +162,7 @@ func (c *roostCluster) share(from *member, others []*member) {
 }
 
 func (c *roostCluster) begin(r *request) int {
-	var refusal core.Refusal
+	var obstacle core.Obstacle
 	key := core.Key{Hash: c.hashes[r.key]}
 	if r.turn != nil {
 		key.Size = uint32(r.turn.in) * tokenBytes
@@ -171,17 +171,17 @@ func (c *roostCluster) begin(r *request) int {
 		r.tried.Kind = core.Generation
 	}
 	pool := c.members[r.balancer].pool
-	r.attempt, refusal = pick.Begin(pool, &key, &r.tried, c.rnd.Uint64(), c.clock())
-	switch refusal {
-	case core.NotRefused:
+	r.attempt, obstacle = pick.Begin(pool, &key, &r.tried, c.rnd.Uint64(), c.clock())
+	switch obstacle {
+	case core.NoObstacle:
 		r.ticket.Drop()
 		return int(r.attempt.Node)
-	case core.RefusedFull, core.RefusedFailingKey:
+	case core.PoolFull, core.KeyFailing:
 		r.tried.QueuedAt = mono.Time(max(int64(r.at*1e9), 1))
 		r.ticket.WaitFor(pool, r.tried.Awaited)
 		return mustWait
 	}
-	panic("a healthy pool refused a request: " + refusal.String())
+	panic("a healthy pool refused a request: " + obstacle.String())
 }
 
 func (c *roostCluster) respond(r *request) {

@@ -121,7 +121,7 @@ func counted() *Metrics {
 		{Route: site, Why: core.WhyHome, Proto: core.ProtoTCP, BytesIn: 1, BytesOut: 2, Nanos: 3600e9, NodeNanos: 2e6},
 		{Status: 400, Reason: "head_invalid", Nanos: 1000},
 		{Status: 400, Reason: "not one of ours", Nanos: -5},
-		{Why: core.WhyPanic, Route: site, Nanos: 1000}, // the client was gone
+		{Why: core.WhyLastResort, Route: site, Nanos: 1000}, // the client was gone
 		{Listener: 9, Route: site, Status: 999, Nanos: 1000},
 	} {
 		m.Observe(&r)

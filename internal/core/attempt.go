@@ -22,7 +22,7 @@ const (
 	WhyLeast          // the least loaded node, because all are at their limit
 	WhyBalance        // the best of a few nodes, for a request without a key
 	WhyRetry          // an earlier attempt failed
-	WhyPanic          // tried although every node is unhealthy or in backoff
+	WhyLastResort     // tried although every node is unhealthy or in backoff
 	WhyRemembered     // the node of the key's last request
 	WhyLeastBusy      // the least busy candidate of a new key
 	WhyCookie         // the node that Roost's own cookie names
@@ -147,31 +147,31 @@ type Load struct {
 	Pressure uint16 // from 0 (accepts everything) to 65535 (prefer any other node)
 }
 
-// Refusal is the reason why no attempt can be made.
-type Refusal uint8
+// Obstacle is the reason why package pick has no node for an attempt.
+type Obstacle uint8
 
 const (
-	NotRefused   Refusal = iota
-	RefusedEmpty         // the pool has no node; a Generation may wait in the queue for one
-	RefusedFull          // every node is at its hard limit; wait in the queue
-	RefusedTried         // every eligible node has been tried
-	RefusedOwner         // the key's owner is unreachable, and the pool is exclusive
-	// RefusedUndecided is like RefusedOwner, but the balancers are still agreeing on the owner's
+	NoObstacle       Obstacle = iota
+	PoolEmpty                 // the pool has no node; a Generation may wait in the queue for one
+	PoolFull                  // every node is at its hard limit; wait in the queue
+	AllNodesTried             // every eligible node has been tried
+	OwnerUnreachable          // the key's owner is unreachable, and the pool is exclusive
+	// OwnerUndecided is like OwnerUnreachable, but the balancers are still agreeing on the owner's
 	// state, or this one awaits a majority. The caller should wait for at most Policy.HoldFor or
 	// MajorityWait respectively, and try again. The wait for a silent node has its own limit.
-	RefusedUndecided
-	// RefusedUnknownKey means that this balancer does not know a session. The caller should ask the
+	OwnerUndecided
+	// KeyUnknown means that this balancer does not know a session. The caller should ask the
 	// others for it, clear Key.Recall and try again.
-	RefusedUnknownKey
-	// RefusedUnknownNode means that this balancer does not know a session's node. The caller should
+	KeyUnknown
+	// NodeUnknown means that this balancer does not know a session's node. The caller should
 	// try again with later snapshots for a short time, and then clear Key.AwaitNode.
-	RefusedUnknownNode
-	// RefusedFailingKey means that a key which only fails has filled its homes to their hard limit.
-	RefusedFailingKey
-	RefusedService // the nodes are instances of a local service whose program cannot start
+	NodeUnknown
+	// KeyFailing means that a key which only fails has filled its homes to their hard limit.
+	KeyFailing
+	ServiceFailing // the nodes are instances of a local service whose program cannot start
 )
 
-func (r Refusal) String() string {
+func (r Obstacle) String() string {
 	return [...]string{"none", "pool_empty", "pool_full", "all_tried", "owner_unreachable", "owner_in_doubt", "unknown_key", "unknown_node", "failing_key", "service_unavailable"}[r]
 }
 

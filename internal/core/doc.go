@@ -26,11 +26,12 @@
 //	weight     a node's configured size, which decides how many slots it has
 //	share      the part of its own keys that a node gets now; times the weight, it gives the effective weight
 //	backoff    the short time for which a balancer avoids a node after a failed connect
+//	dead       agreed by all balancers to have failed; docs/dev/failures.md has the other words for failures
 //	exchange   one request and its response
 //	attempt    one try of an exchange at one node
 //	limit      the requests in flight above which a node is skipped; it grows with the pool's load
 //	hard limit the most requests that a node ever gets at once (limits.in_flight)
-//	owner      the only node that serves a key; a pool with owners is called exclusive
+//	owner      the only node that serves a key
 //	tunnel     raw TCP or an upgraded connection, whose bytes are forwarded in both directions
 //	group      the long connections of one key: tunnels, event streams and gRPC streams
 //	stray      a long connection that is not on the owner of its key
@@ -48,7 +49,8 @@
 //	admin state                    duty
 //	health check                   probe
 //	overflow                       spill
-//	no healthy node                panic
+//	no healthy node, last resort   panic
+//	no answer, bad answer          silent, refused; in the reports between balancers
 //	table version                  epoch
 //	number of operators' changes   revision, which is also the API's ETag
 //	checksum                       digest

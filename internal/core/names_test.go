@@ -22,7 +22,7 @@ func TestEveryValueHasAName(t *testing.T) {
 	listed := map[string]reflect.Type{}
 	for _, zero := range []fmt.Stringer{
 		core.AdminState(0), core.Cause(0), core.Closer(0), core.Concurrency(0), core.Fault(0), core.Health(0), core.Keeps(0),
-		core.MoveCause(0), core.NewKeys(0), core.OnMissing(0), core.Phase(0), core.Refusal(0), core.Roles(0), core.SameSite(0), core.Why(0),
+		core.MoveCause(0), core.NewKeys(0), core.OnMissing(0), core.Phase(0), core.Obstacle(0), core.Roles(0), core.SameSite(0), core.Why(0),
 	} {
 		listed[reflect.TypeOf(zero).Name()] = reflect.TypeOf(zero)
 	}

@@ -309,16 +309,16 @@ type Target struct {
 
 // ProbeResult is the result of one health check.
 type ProbeResult struct {
-	Pool      PoolID
-	Node      NodeID
-	Addr      string // address checked; the result is dropped if the node's address has changed
-	OK        bool
-	Refused   bool   // the check failed, but the node's machine responded and so is reachable
-	Connected bool   // the check failed with a bad or late response, on a working connection
-	Reason    string // why the check failed, for operators
-	Failure   CheckFailure
-	At        mono.Time
-	Memory    float64 // fraction in use, as reported in the response; 0 if not reported
+	Pool            PoolID
+	Node            NodeID
+	Addr            string // address checked; the result is dropped if the node's address has changed
+	OK              bool
+	MachineAnswered bool   // the check failed, but the node's machine responded and so is reachable
+	Connected       bool   // the check failed with a bad or late response, on a working connection
+	Reason          string // why the check failed, for operators
+	Failure         CheckFailure
+	At              mono.Time
+	Memory          float64 // fraction in use, as reported in the response; 0 if not reported
 
 	NotListening  bool // the connection has failed because nothing listens at Addr
 	OtherPortOpen bool // Addr has refused the connection, but one of Target.OtherAddrs has not

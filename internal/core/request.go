@@ -72,8 +72,8 @@ type Key struct {
 	// These fields apply in a pool that keeps sessions.
 	Cookie    bool // Bytes is the value of a cookie, which may name a node
 	MayBeNew  bool // the client may have chosen the key, and it is recalled if it is unknown
-	Recall    bool // another balancer may have just learned the key; see RefusedUnknownKey
-	AwaitNode bool // another balancer may have a newer table; see RefusedUnknownNode
+	Recall    bool // another balancer may have just learned the key; see KeyUnknown
+	AwaitNode bool // another balancer may have a newer table; see NodeUnknown
 
 	CookieAge int32 // seconds since Roost issued the cookie; see sticky.SetAge
 }
@@ -95,7 +95,7 @@ type Record struct {
 	Why        Why
 	Tries      uint8 // number of attempts made, up to 255
 	Spilled    bool
-	Panic      bool
+	LastResort bool
 	Upgraded   bool
 	Aborted    bool      // the response was cut short
 	Moved      bool      // the client was made to reconnect

@@ -395,12 +395,12 @@ type PoolLive struct {
 	Wasted atomic.Int64
 	_      [128 - 120]byte
 
-	Panics    atomic.Uint64 // attempts made although every node was unhealthy or in backoff
-	Spills    atomic.Uint64 // attempts that went past their homes because of load
-	Retries   atomic.Uint64 // attempts that were retries
-	Budget    RetryBudget
-	Moved     atomic.Uint64 // long connections that were moved to another node
-	Throttled atomic.Int64  // new long connections delayed by the rate limit
+	LastResorts atomic.Uint64 // attempts made although every node was unhealthy or in backoff
+	Spills      atomic.Uint64 // attempts that went past their homes because of load
+	Retries     atomic.Uint64 // attempts that were retries
+	Budget      RetryBudget
+	Moved       atomic.Uint64 // long connections that were moved to another node
+	Throttled   atomic.Int64  // new long connections delayed by the rate limit
 	// Used collects the keys that a census may miss: those of closed connections and, with
 	// MoveSettings.WhenIdle, those of requests. Package control empties it. It is nil in a pool
 	// without moves.

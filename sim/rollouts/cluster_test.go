@@ -217,7 +217,7 @@ func (c *cluster) probe(b *balancer) {
 	}
 	for _, n := range b.targets {
 		if up := n.Node != c.crashed; !up || !healthy[n.Node] {
-			c.send(b, control.Probed{ProbeResult: core.ProbeResult{Pool: n.Pool, Node: n.Node, Addr: n.Addr, OK: up, Refused: !up, At: c.now}})
+			c.send(b, control.Probed{ProbeResult: core.ProbeResult{Pool: n.Pool, Node: n.Node, Addr: n.Addr, OK: up, MachineAnswered: !up, At: c.now}})
 		}
 	}
 }
@@ -246,9 +246,9 @@ func (c *cluster) sweep() {
 	for i, last := range c.keys {
 		p := c.balancers[(i+c.sweeps)%len(c.balancers)].pool
 		var tried pick.Request
-		a, refusal := pick.Begin(p, &core.Key{Hash: c.hashOf(i)}, &tried, scramble(i+c.sweeps), c.now)
-		if refusal != core.NotRefused {
-			c.t.Fatalf("Begin(key %d) = %v, want a node", i, refusal)
+		a, obstacle := pick.Begin(p, &core.Key{Hash: c.hashOf(i)}, &tried, scramble(i+c.sweeps), c.now)
+		if obstacle != core.NoObstacle {
+			c.t.Fatalf("Begin(key %d) = %v, want a node", i, obstacle)
 		}
 		pick.Accepted(p, &a, &tried, c.now)
 		pick.Release(&a)

@@ -18,14 +18,14 @@ import (
 // chooses, or that the request would wait for.
 func describeSession(p *core.PoolView, k *core.Key, now mono.Time) (*api.Remembered, core.NodeRef) {
 	var tried pick.Request
-	attempt, refusal := pick.Begin(copyPool(p, k.Hash), k, &tried, 0, now)
+	attempt, obstacle := pick.Begin(copyPool(p, k.Hash), k, &tried, 0, now)
 	chosen := core.NoNode
 	switch {
-	case refusal == core.RefusedFull:
+	case obstacle == core.PoolFull:
 		chosen = tried.Awaited
 	case attempt.Why == core.WhyHot:
 		return nil, core.NoNode
-	case refusal == core.NotRefused:
+	case obstacle == core.NoObstacle:
 		chosen = attempt.Node
 	}
 

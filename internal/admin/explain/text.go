@@ -208,7 +208,7 @@ func describeWhy(why string) string {
 		return "the request has no key and is balanced by load"
 	case core.WhyRetry.String():
 		return "an earlier attempt failed"
-	case core.WhyPanic.String():
+	case core.WhyLastResort.String():
 		return "no node is healthy, so unhealthy nodes are tried"
 	}
 	return "of reason " + why

@@ -16,7 +16,7 @@ func TestMessageRoundTrip(t *testing.T) {
 		control.Lists{Pools: []control.PoolList{{ID: "fn", Intent: core.Intent{Nodes: []core.Node{node}, Pins: []core.PinIntent{{Key: "k", Nodes: []core.NodeID{"n"}, Homes: 2}},
 			Policy: core.Policy{Homes: 3, Owner: core.Available, HoldFor: 7, WalkFloor: 4}}}},
 			Listings: []core.Listing{{Source: core.Source{Kind: "lb_nodes", From: "lb1"}, Pool: "fn", Nodes: []core.Node{node}}}},
-		[]control.NodeReport{{Pool: "fn", Node: "n", Reach: control.Refused}},
+		[]control.NodeReport{{Pool: "fn", Node: "n", Reach: control.BadAnswer}},
 	} {
 		topic, body := Encode(message)
 		back, err := Decode(topic, body)

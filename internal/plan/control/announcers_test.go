@@ -93,7 +93,7 @@ func TestUnannouncedNodeIsNotUsedAsALastResort(t *testing.T) {
 		p.configure(&signed)
 		w.updatePool(2, p, nil)
 		for _, key := range []*core.Key{nil, {Hash: 1}} {
-			if a, refusal := pick.Begin(&p.view, key, &pick.Request{}, 1, 2); refusal == core.NotRefused {
+			if a, obstacle := pick.Begin(&p.view, key, &pick.Request{}, 1, 2); obstacle == core.NoObstacle {
 				t.Errorf("owner %v, key %v: the request goes to %s, want it refused", owner, key, a.Addr)
 			}
 		}

@@ -307,7 +307,7 @@ func TestBalancersAgreeOnNodeFailure(t *testing.T) {
 	c.gossip()
 	c.resendAll()
 	probe := func(id core.MemberID, node string, ok, refused bool) {
-		c.step(id, Probed{core.ProbeResult{Pool: "fn", Node: core.NodeID(node), Addr: node + ":80", OK: ok, Refused: refused, Reason: "it"}})
+		c.step(id, Probed{core.ProbeResult{Pool: "fn", Node: core.NodeID(node), Addr: node + ":80", OK: ok, MachineAnswered: refused, Reason: "it"}})
 	}
 	dead := func(id core.MemberID, node string) bool {
 		p := &c.balancers[id].snap.Pools[0]

@@ -23,7 +23,7 @@ func (w *World) IsCutOff(now mono.Time) bool {
 			if !n.listed || fallbacks[p.conf.ID] {
 				continue
 			}
-			if n.health.State != core.Unhealthy || !n.isUnreachable(now) {
+			if n.health.State != core.Unhealthy || !n.isSilent(now) {
 				return false
 			}
 			reachesNode := func(id core.MemberID) bool {

@@ -36,15 +36,16 @@ type nodeKey struct {
 type Reach uint8
 
 const (
-	Unknown Reach = iota // not probed yet, or inconclusive
-	Reached
-	Silent  // no response
-	Refused // the machine responds, but refuses connections or fails the probe
+	Unknown   Reach = iota // not probed yet, or inconclusive
+	Reached                // the node works
+	NoAnswer               // the node is silent, or hangs
+	BadAnswer              // the node's machine refuses connections, or its response fails the check
 )
 
-// unreachable reports whether r counts as evidence that the node is dead.
-func (r Reach) unreachable() bool { return r >= Silent }
+// isFailure reports whether r counts as evidence that the node has failed.
+func (r Reach) isFailure() bool { return r >= NoAnswer }
 
+// String returns the name of r in logs.
 func (r Reach) String() string { return [...]string{"unknown", "reached", "silent", "refused"}[r] }
 
 // NodeReport is one balancer's report on one node.
@@ -78,10 +79,10 @@ func (n *node) reach(p *pool) Reach {
 	switch {
 	case !n.listed || n.health.State == core.Checking || n.health.State == core.Degraded:
 		return Unknown
-	case n.health.State == core.Unhealthy && !n.deadByResponses && n.outage.RejectsChecks():
-		return Refused
-	case n.health.State == core.Unhealthy && !n.deadByResponses:
-		return Silent
+	case n.health.State == core.Unhealthy && !n.ejectedForErrors && n.outage.RejectsChecks():
+		return BadAnswer
+	case n.health.State == core.Unhealthy && !n.ejectedForErrors:
+		return NoAnswer
 	case p.healthSettings(n).Kind == core.HealthNone:
 		return Unknown // without probes the current state is unknown
 	}
@@ -98,14 +99,14 @@ func (w *World) noteReported(now mono.Time, key nodeKey, mine Reach) {
 
 // updateReported records whether any balancer fails to reach a node, and reports whether that has changed.
 func (c *clusterState) updateReported(now mono.Time, key nodeKey, mine Reach) (changed bool) {
-	unreachable := mine.unreachable()
+	isFailure := mine.isFailure()
 	for _, id := range c.balancers {
-		unreachable = unreachable || (c.knowsPool(c.peers[id], key.pool) && c.peers[id].reports[key].Reach.unreachable())
+		isFailure = isFailure || (c.knowsPool(c.peers[id], key.pool) && c.peers[id].reports[key].Reach.isFailure())
 	}
-	if c.isReported(key) == unreachable {
+	if c.isReported(key) == isFailure {
 		return false
 	}
-	if !unreachable {
+	if !isFailure {
 		delete(c.reported, key)
 		return true
 	}
@@ -162,7 +163,7 @@ func (w *World) agreeOnDeath(now mono.Time, p *pool, n *node) {
 		return
 	}
 	var all outage.Findings
-	silent := 0
+	unanswered := 0
 	pending := false
 	observers := 0
 	for _, id := range c.balancers {
@@ -176,14 +177,14 @@ func (w *World) agreeOnDeath(now mono.Time, p *pool, n *node) {
 		observers++
 		all.Serving = all.Serving || found.Serving
 		all.Connects = all.Connects || found.Connects
-		all.Counts = all.Counts || (found.Reach.unreachable() && !found.InDoubt)
+		all.Counts = all.Counts || (found.Reach.isFailure() && !found.InDoubt)
 		switch found.Reach {
 		case Reached:
 			n.recover(p.healthSettings(n))
 			return
-		case Silent:
-			silent++
-		case Refused:
+		case NoAnswer:
+			unanswered++
+		case BadAnswer:
 			all.Responds = true
 		default:
 			pending = len(c.balancers) > 1
@@ -192,7 +193,7 @@ func (w *World) agreeOnDeath(now mono.Time, p *pool, n *node) {
 	switch {
 	case pending && now.Sub(since) < reportTimeout:
 		c.setTimer(since.Add(reportTimeout)) // n keeps its state until then
-	case !all.Responds && silent < min(2, observers):
+	case !all.Responds && unanswered < min(2, observers):
 		n.recover(p.healthSettings(n))
 	case n.dead:
 		n.agreeOnFailure(now, all)
@@ -246,7 +247,7 @@ func (w *World) frozen(now mono.Time, p *pool, n *node) bool {
 	for _, o := range p.nodes {
 		if o.listed {
 			listed++
-			if o.reach(p) == Silent {
+			if o.reach(p) == NoAnswer {
 				lost++
 			}
 		}
@@ -284,7 +285,7 @@ func (w *World) recheckNodes(now mono.Time, chosen func(nodeKey) bool) {
 			w.agreeOnDeath(now, p, n)
 			n.setRelay(w.findRelay(p, n))
 			p.checkView(now, n)
-			if !before && w.cluster.isReported(key) && !mine.unreachable() && p.healthSettings(n).Kind != core.HealthNone {
+			if !before && w.cluster.isReported(key) && !mine.isFailure() && p.healthSettings(n).Kind != core.HealthNone {
 				w.do(ProbeNow{Pool: p.conf.ID, Node: n.conf.ID})
 			}
 		}

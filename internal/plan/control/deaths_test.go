@@ -24,8 +24,8 @@ func TestBalancerReportsItsOwnEvidenceOnANodeThatAPeerLost(t *testing.T) {
 		probes int
 	}{
 		"healthy":   {nil, func(*stage) {}, Reached, 1},
-		"refusing":  {nil, func(s *stage) { s.check("a", checkIsRefused) }, Refused, 0},
-		"silent":    {nil, func(s *stage) { s.silence("a", 5*time.Second) }, Silent, 0},
+		"refusing":  {nil, func(s *stage) { s.check("a", checkIsRefused) }, BadAnswer, 0},
+		"silent":    {nil, func(s *stage) { s.silence("a", 5*time.Second) }, NoAnswer, 0},
 		"degraded":  {func(p *core.Pool) { p.Health.Fall = 2 }, func(s *stage) { s.check("a", checkTimesOut) }, Unknown, 1},
 		"undrained": {nil, func(s *stage) { s.do(editsWithDrain("a", 1, 0), Edited{}) }, Unknown, 1},
 		"unchecked": {withoutChecks, func(s *stage) { s.respond("a", core.Succeeded) }, Unknown, 0},
@@ -40,8 +40,8 @@ func TestBalancerReportsItsOwnEvidenceOnANodeThatAPeerLost(t *testing.T) {
 		s := ledBy(t, "p", cacheConfig("abc", c.change))
 		c.events(s)
 		s.probedNow = nil
-		s.from("p", reportOnA(Silent))
-		s.from("q", reportOnA(Silent))
+		s.from("p", reportOnA(NoAnswer))
+		s.from("q", reportOnA(NoAnswer))
 		s.reach("p q")
 		s.want(name+": report", lastSent[[]NodeReport](s), reportOnA(c.want))
 		s.want(name+": immediate checks", len(s.probedNow), c.probes)
@@ -51,7 +51,7 @@ func TestBalancerReportsItsOwnEvidenceOnANodeThatAPeerLost(t *testing.T) {
 func TestReportsLastOnlyWhileABalancerOfThePoolMissesTheNode(t *testing.T) {
 	s := ledBy(t, "p", cacheConfig("ab"))
 	s.meet("p, q no-pool")
-	s.from("q", reportOnA(Refused))
+	s.from("q", reportOnA(BadAnswer))
 	s.want("reports for a balancer without the pool", lastSent[[]NodeReport](s), "[]")
 	for _, end := range []func(){
 		func() { s.from("p", []NodeReport{}) },
@@ -60,7 +60,7 @@ func TestReportsLastOnlyWhileABalancerOfThePoolMissesTheNode(t *testing.T) {
 		func() { s.do(Configured{noPools()}) },
 	} {
 		s.meet("p")
-		s.from("p", reportOnA(Refused))
+		s.from("p", reportOnA(BadAnswer))
 		s.run(time.Second)
 		s.want("reports", lastSent[[]NodeReport](s), reportOnA(Reached))
 		end()
@@ -79,7 +79,7 @@ func TestRefusalMovesKeysAfterASecondWithoutReportsButSilenceNeedsAWitness(t *te
 	s.want("dead after a passed check", s.dead(), "[]")
 	s.silence("a", 10*time.Second)
 	s.want("dead after silence", s.dead(), "[]")
-	s.from("p", reportOnA(Silent))
+	s.from("p", reportOnA(NoAnswer))
 	s.silence("a", 10*time.Second)
 	s.want("dead after confirmed silence", s.dead(), "[a]")
 	s.from("p", reportOnA(Unknown))
@@ -141,7 +141,7 @@ func TestFiveBalancersShareTheChecksSoThatEachNodeGetsThree(t *testing.T) {
 
 func TestEveryBalancerChecksANodeThatOneFindsFailing(t *testing.T) {
 	for name, fail := range map[string]func(*stage, core.NodeID){
-		"reported":  func(s *stage, id core.NodeID) { s.from("p", []NodeReport{{Pool: "fn", Node: id, Reach: Silent}}) },
+		"reported":  func(s *stage, id core.NodeID) { s.from("p", []NodeReport{{Pool: "fn", Node: id, Reach: NoAnswer}}) },
 		"undrained": func(s *stage, id core.NodeID) { s.do(editsWithDrain(id, 1, 0), Edited{}) },
 		"degraded": func(s *stage, id core.NodeID) {
 			s.check(string(id), checkTimesOut)
@@ -167,7 +167,7 @@ func TestEveryBalancerChecksANodeThatOneFindsFailing(t *testing.T) {
 func TestReportCountsBeforeThePeersStateHasArrived(t *testing.T) {
 	s := joined(t, withStore(savedBy("p", "me p")), cacheConfig("ab"), "p silent")
 	s.from("p", listsWith(""))
-	s.from("p", reportOnA(Refused))
+	s.from("p", reportOnA(BadAnswer))
 	s.want("immediate checks", s.probedNow, "[a]")
 }
 
@@ -188,14 +188,14 @@ func TestUnlistedNodeIsNeitherReportedNorDead(t *testing.T) {
 	s.do(Configured{cacheConfig("b")})
 	s.want("dead", s.dead(), "[]")
 	s.probedNow = nil
-	s.from("p", reportOnA(Refused))
+	s.from("p", reportOnA(BadAnswer))
 	s.want("immediate checks", s.probedNow, "[]")
 }
 
 func TestPeersRefusalSufficesForANodeThatIsOnlyDegradedHere(t *testing.T) {
 	s := ledBy(t, "p", cacheConfig("ab", withSessions, func(p *core.Pool) { p.Health.Fall = 2 }))
 	s.check("a", checkGets404)
-	s.from("p", reportOnA(Refused))
+	s.from("p", reportOnA(BadAnswer))
 	s.run(2 * reportTimeout)
 	s.want("phase", s.node("a").Phase, core.PhaseFailed)
 	s.want("InGrace", s.node("a").InGrace, true)

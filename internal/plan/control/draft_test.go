@@ -51,11 +51,11 @@ func homesIn(p *core.PoolView, k core.KeyHash) (ids []core.NodeID) {
 
 // servedBy returns the node that the data path picks for a key, or "" if no healthy node takes it.
 func servedBy(p *core.PoolView, k core.KeyHash) core.NodeID {
-	a, refusal := pick.Begin(p, &core.Key{Hash: k}, &pick.Request{}, 0, 0)
-	if refusal != core.NotRefused {
+	a, obstacle := pick.Begin(p, &core.Key{Hash: k}, &pick.Request{}, 0, 0)
+	if obstacle != core.NoObstacle {
 		return ""
 	}
-	if pick.Release(&a); a.Why == core.WhyPanic {
+	if pick.Release(&a); a.Why == core.WhyLastResort {
 		return ""
 	}
 	return a.ID

@@ -31,7 +31,7 @@ func (c *testCluster) runFor(d time.Duration) { c.run(int(d / tickEvery)) }
 
 func (c *testCluster) failA(refused bool) {
 	for range 3 {
-		c.all(Probed{core.ProbeResult{Pool: "fn", Node: "a", Addr: "a:80", Refused: refused, Reason: "failed"}})
+		c.all(Probed{core.ProbeResult{Pool: "fn", Node: "a", Addr: "a:80", MachineAnswered: refused, Reason: "failed"}})
 		c.run(1)
 	}
 	for i := 0; !refused && i < 4; i++ { // silence counts only if it lasts while another node responds
@@ -256,9 +256,9 @@ func TestNodeThatHasClosedItsListenerLosesItsGroups(t *testing.T) {
 			}
 		}
 		for range 3 {
-			c.all(Probed{core.ProbeResult{Pool: "fn", Node: "a", Addr: "a:80", Refused: true, NotListening: true, Reason: "failed", OtherPortOpen: test.otherPortOpen}})
+			c.all(Probed{core.ProbeResult{Pool: "fn", Node: "a", Addr: "a:80", MachineAnswered: true, NotListening: true, Reason: "failed", OtherPortOpen: test.otherPortOpen}})
 			if test.allClose {
-				c.all(Probed{core.ProbeResult{Pool: "fn", Node: "b", Addr: "b:80", Refused: true, NotListening: true, Reason: "failed"}})
+				c.all(Probed{core.ProbeResult{Pool: "fn", Node: "b", Addr: "b:80", MachineAnswered: true, NotListening: true, Reason: "failed"}})
 			}
 			c.run(1)
 		}
@@ -311,7 +311,7 @@ func TestJoinMovesNoGroupWhileNoNodePassesItsChecks(t *testing.T) {
 		fail := func(nodes ...core.NodeID) {
 			for range 3 {
 				for _, id := range nodes {
-					c.all(Probed{core.ProbeResult{Pool: "fn", Node: id, Addr: string(id) + ":80", Refused: true, Connected: true, Reason: "status 404"}})
+					c.all(Probed{core.ProbeResult{Pool: "fn", Node: id, Addr: string(id) + ":80", MachineAnswered: true, Connected: true, Reason: "status 404"}})
 				}
 				c.run(1)
 			}
@@ -399,11 +399,11 @@ func TestConnectionsOfAReplacedProcessKeepAFullNodeAlive(t *testing.T) {
 func TestGraceTimeBeginsWhenTheLastPeerLosesItsConnections(t *testing.T) {
 	s := ledBy(t, "p", roomsConfig("ab", withGrace))
 	s.openRooms()
-	s.from("p", []NodeReport{{Pool: "fn", Node: "a", Reach: Refused, Serving: true}})
+	s.from("p", []NodeReport{{Pool: "fn", Node: "a", Reach: BadAnswer, Serving: true}})
 	s.check("a", checkGets404)
 	s.run(2 * testGrace)
 	s.wantLogged("but serves its connections", 1)
-	s.from("p", reportOnA(Refused))
+	s.from("p", reportOnA(BadAnswer))
 	s.run(testGrace - time.Second)
 	s.want("dead within the grace time", s.dead(), "[]")
 }
@@ -444,6 +444,6 @@ func TestHealthyNodeIsNotReportedAsMerelyServing(t *testing.T) {
 	s := ledBy(t, "p", roomsConfig("ab"))
 	s.node("a").Live.Conns.Store(1)
 	s.check("a", checkPasses)
-	s.from("p", reportOnA(Refused))
+	s.from("p", reportOnA(BadAnswer))
 	s.want("report", lastSent[[]NodeReport](s), reportOnA(Reached))
 }

@@ -29,7 +29,7 @@ func (w *World) unhealthyNodes(now mono.Time) []UnhealthyNode {
 		for _, n := range p.nodes {
 			if n.listed && n.health.State == core.Unhealthy && n.trouble == nil { // the supervisor reports a trouble again
 				all = append(all, UnhealthyNode{Pool: p.conf.ID, Node: n.conf.ID, Addr: n.conf.Addr, Health: n.health.Summarize(now),
-					Outage: n.outage.Summarize(), ByResponses: n.deadByResponses, Dead: n.dead})
+					Outage: n.outage.Summarize(), ByResponses: n.ejectedForErrors, Dead: n.dead})
 			}
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"roost/internal/core"
 )
 
-var checkFindsNoListener = core.ProbeResult{Refused: true, NotListening: true, Reason: "refused"}
+var checkFindsNoListener = core.ProbeResult{MachineAnswered: true, NotListening: true, Reason: "refused"}
 
 // withPorts gives the nodes a port named api, and routes the given ports.
 func withPorts(routed ...string) poolChange {

@@ -11,22 +11,22 @@ import (
 // in this file change them. The groups of fields, and of methods, are the stages that doc.go draws.
 type nodeHealth struct {
 	// 1. This balancer's own findings.
-	health          health.Node
-	outage          outage.Record
-	trouble         *core.Trouble     // of a local service, as last applied to health
-	checkFailure    core.CheckFailure // of the last probe
-	startedAt       mono.Time         // see core.Target
-	unproven        bool              // has not been healthy since startedAt
-	withheld        bool              // gets no traffic while it awaits a check
-	deadByResponses bool              // unhealthy because of bad responses, not silence
-	closed          bool              // it listens on none of the ports for traffic; see leaving.go
+	health           health.Node
+	outage           outage.Record
+	trouble          *core.Trouble     // of a local service, as last applied to health
+	checkFailure     core.CheckFailure // of the last probe
+	startedAt        mono.Time         // see core.Target
+	unproven         bool              // has not been healthy since startedAt
+	withheld         bool              // gets no traffic while it awaits a check
+	ejectedForErrors bool              // unhealthy because of bad responses, not silence
+	closed           bool              // it listens on none of the ports for traffic; see leaving.go
 
 	// 2. Its report to the peers.
 	reported ownReport
 
 	// 3. The agreement of all balancers.
 	hasGroups bool            // see outage.Facts
-	rooms     outage.Rooms    // the last verdict
+	rooms     outage.Tenure   // the last verdict
 	dead      bool            // dead for all balancers, so its keys have moved
 	via       *core.RelayPath // relay through a peer; nil if there is none
 }
@@ -46,17 +46,17 @@ func (h *nodeHealth) forget(now mono.Time) {
 	h.health = health.Node{Since: now}
 	h.outage = outage.Record{}
 	h.trouble = nil
-	h.deadByResponses = false
+	h.ejectedForErrors = false
 	h.closed = false
 	h.reported = ownReport{reach: h.reported.reach} // the next report must differ from it
-	h.rooms = outage.RoomsUndisputed
+	h.rooms = outage.Undisputed
 }
 
 // inherit applies the findings of the previous process.
 func (h *nodeHealth) inherit(now mono.Time, u *UnhealthyNode) {
 	h.health = u.Health.Restore(now)
 	h.outage = u.Outage.Restore(now)
-	h.deadByResponses = u.ByResponses
+	h.ejectedForErrors = u.ByResponses
 	h.dead = u.Dead
 }
 
@@ -91,15 +91,15 @@ type checkRules struct {
 // noteCheck applies the result of a health check.
 func (h *nodeHealth) noteCheck(now mono.Time, r *core.ProbeResult, rules checkRules) {
 	seen := outage.Observation{At: now, Symptom: symptomOf(r), Timeout: rules.settings.Timeout, Unhealthy: h.health.State == core.Unhealthy}
-	wasSilent := h.outage.MissesChecksSince() != 0 || (h.reported.inDoubt && rules.checksTraffic)
-	if r.OK && wasSilent && rules.hasOwners && !h.dead {
+	wasUnanswered := h.outage.MissesChecksSince() != 0 || (h.reported.inDoubt && rules.checksTraffic)
+	if r.OK && wasUnanswered && rules.hasOwners && !h.dead {
 		h.health.ExpireEjection(now) // a repeated ejection could outlast the grace of its rooms
 	}
 	h.health.Probed(rules.settings, now, health.Probe{OK: r.OK, Reason: r.Reason})
 	h.outage.NoteCheck(seen, rules.checksTraffic)
 	h.checkFailure = r.Failure
 	h.unproven = h.unproven && h.health.State == core.Unhealthy
-	h.deadByResponses = h.deadByResponses && r.OK
+	h.ejectedForErrors = h.ejectedForErrors && r.OK
 	switch {
 	case r.OK:
 		h.closed = false
@@ -122,15 +122,15 @@ func (h *nodeHealth) noteListeners(passive *health.Passive) {
 }
 
 // noteService lets good responses end a long ejection. passive must not have been adjusted.
-func (h *nodeHealth) noteService(now mono.Time, settings *core.HealthSettings, passive health.Passive, inPanic bool) {
-	h.health.NoteService(settings, now, passive, inPanic)
+func (h *nodeHealth) noteService(now mono.Time, settings *core.HealthSettings, passive health.Passive, noHealthyNode bool) {
+	h.health.NoteService(settings, now, passive, noHealthyNode)
 }
 
 // judgeRequests applies the requests of one tick. silent is the result of pool.adjustPassive.
-func (h *nodeHealth) judgeRequests(now mono.Time, settings *core.HealthSettings, passive health.Passive, silent bool) {
+func (h *nodeHealth) judgeRequests(now mono.Time, settings *core.HealthSettings, passive health.Passive, noConnection bool) {
 	wasUnhealthy := h.health.State == core.Unhealthy
 	h.health.RequestsEnded(settings, now, passive)
-	h.deadByResponses = !silent && (h.deadByResponses || !wasUnhealthy)
+	h.ejectedForErrors = !noConnection && (h.ejectedForErrors || !wasUnhealthy)
 }
 
 // adoptTrouble follows forget, and takes the supervisor's verdict on a local service. trouble is nil if the service works again.
@@ -149,17 +149,17 @@ func (h *nodeHealth) adoptTrouble(trouble *core.Trouble, before *health.Node) {
 // advance runs the node's timers, and reports whether its health has changed. An ejection for bad responses ends early
 // if the pool needs the node.
 func (h *nodeHealth) advance(now mono.Time, settings *core.HealthSettings, isNeeded, isLastResort bool) (changed bool) {
-	if h.isEjectedForResponses() && isNeeded {
+	if h.isEjectedForErrors() && isNeeded {
 		h.health.Readmit(settings, now)
 	}
-	if h.isEjectedForResponses() && isLastResort && now.Sub(h.health.Since) >= settings.Eject {
+	if h.isEjectedForErrors() && isLastResort && now.Sub(h.health.Since) >= settings.Eject {
 		h.health.ExpireEjection(now) // a longer backoff protects nobody while nothing else can serve
 	}
 	return h.health.Tick(settings, now)
 }
 
-func (h *nodeHealth) isEjectedForResponses() bool {
-	return h.health.State == core.Unhealthy && h.deadByResponses
+func (h *nodeHealth) isEjectedForErrors() bool {
+	return h.health.State == core.Unhealthy && h.ejectedForErrors
 }
 
 // weighSilence compares the node with those that could take over from it.
@@ -195,7 +195,7 @@ func (h *nodeHealth) agreeWithSource(now mono.Time, others outage.Others) {
 // recover ends the agreement on a failure.
 func (h *nodeHealth) recover(settings *core.HealthSettings) {
 	h.dead = false
-	h.rooms = outage.RoomsUndisputed
+	h.rooms = outage.Undisputed
 	h.outage.Disagree(h.health.State == core.Checking && settings.Kind == core.HealthNone)
 }
 

@@ -22,19 +22,23 @@ func (p *pool) keeps(now mono.Time, n *node) outage.Verdict {
 	return outage.Decide(&n.outage, new(p.outageFacts(now, n)))
 }
 
+func (p *pool) keepsSessions(now mono.Time, n *node) bool {
+	return p.keeps(now, n).Sessions != outage.Lost
+}
+
 func (p *pool) outageFacts(now mono.Time, n *node) outage.Facts {
 	return outage.Facts{
-		Now:         now,
-		Others:      p.othersOf(n),
-		HasSessions: p.conf.Settings.Keeps == core.KeepsSessions && !p.hasOwners(),
-		HasOwners:   p.hasOwners(),
-		HasGroups:   n.hasGroups,
-		RoomGrace:   p.conf.Settings.Moves.Grace,
-		HasFallback: p.conf.Settings.Fallback != "",
-		InPanic:     p.inPanic,
-		Dead:        n.dead,
-		FailsAlone:  n.outlier.FailsAlone(),
-		LastData:    n.live.LastData.Load(),
+		Now:           now,
+		Others:        p.othersOf(n),
+		HasSessions:   p.conf.Settings.Keeps == core.KeepsSessions && !p.hasOwners(),
+		HasOwners:     p.hasOwners(),
+		HasGroups:     n.hasGroups,
+		RoomGrace:     p.conf.Settings.Moves.Grace,
+		HasFallback:   p.conf.Settings.Fallback != "",
+		NoHealthyNode: p.noHealthyNode,
+		Dead:          n.dead,
+		FailsAlone:    n.outlier.FailsAlone(),
+		LastData:      n.live.LastData.Load(),
 	}
 }
 
@@ -45,7 +49,7 @@ func (p *pool) inGrace(now mono.Time, n *node) bool {
 	if p.hasOwners() {
 		return n.reported.inDoubt
 	}
-	return (n.health.State == core.Unhealthy || n.dead) && p.keeps(now, n).Sessions
+	return (n.health.State == core.Unhealthy || n.dead) && p.keepsSessions(now, n)
 }
 
 // staysDown returns core.NodeView.StaysDown for n.
@@ -56,14 +60,14 @@ func (p *pool) staysDown(now mono.Time, n *node) bool {
 	case p.holdsState():
 		return n.outage.SilenceCounts()
 	}
-	return n.health.State == core.Unhealthy && n.isUnreachable(now) // nothing is lost by a move, so it needs no witness
+	return n.health.State == core.Unhealthy && n.isSilent(now) // nothing is lost by a move, so it needs no witness
 }
 
 // dismissedKeys returns core.NodeView.Dismissed for n. A node stays in service if only a few sessions get errors, because
 // their own requests may be the cause. So only those sessions leave when their grace is over.
 func (p *pool) dismissedKeys(now mono.Time, n *node) *core.KeyList {
 	keys := p.outliers.FailingSessions(&n.outlier)
-	if keys == nil || !n.outage.KeepsFailing(now) || p.keeps(now, n).Sessions {
+	if keys == nil || !n.outage.KeepsFailing(now) || p.keepsSessions(now, n) {
 		return nil
 	}
 	return keys
@@ -72,14 +76,14 @@ func (p *pool) dismissedKeys(now mono.Time, n *node) *core.KeyList {
 // isDead reports whether requests treat n as dead. Stranded nodes count only all at once: then no room changes its
 // owner, and the pool's fallback applies.
 func (p *pool) isDead(n *node) bool {
-	return n.dead || (p.stranded && n.rooms == outage.RoomsStranded)
+	return n.dead || (p.stranded && n.rooms == outage.Stranded)
 }
 
 // isServing reports whether a node that fails its health checks still has live long connections
 // from this balancer, as a broker at its connection limit does. If the node's machine responds, open connections
 // count as alive, because it would have closed those of an exited program. Otherwise they must carry traffic.
 func (w *World) isServing(now mono.Time, p *pool, n *node) bool {
-	if p.mover == nil || !n.reach(p).unreachable() || p.isLeaving(n) {
+	if p.mover == nil || !n.reach(p).isFailure() || p.isLeaving(n) {
 		return false
 	}
 	// The census includes the connections of replaced processes.
@@ -90,7 +94,7 @@ func (w *World) isServing(now mono.Time, p *pool, n *node) bool {
 	// A recovering node passes probes for a while before it counts as healthy again.
 	responds := n.outage.RejectsChecks() || n.outage.PassedAt() > n.health.Since
 	lastData := n.live.LastData.Load()
-	failedAt := cmp.Or(n.outage.MissesChecksSince(), max(n.health.Since, n.outage.SilentSince()))
+	failedAt := cmp.Or(n.outage.MissesChecksSince(), max(n.health.Since, n.outage.UnansweredSince()))
 	return responds || (lastData > failedAt && now.Sub(lastData) < servingFor)
 }
 
@@ -98,13 +102,13 @@ func (w *World) isServing(now mono.Time, p *pool, n *node) bool {
 func (w *World) keepsGroups(now mono.Time, p *pool, n *node) bool {
 	was := n.rooms
 	n.judgeRooms(p.outageFacts(now, n), w.mayHaveGroups(now, p, n, p.table))
-	if n.rooms != was && n.rooms == outage.RoomsStranded {
+	if n.rooms != was && n.rooms == outage.Stranded {
 		p.stale = true // it may be the last one
 	}
 	if p.mover != nil && statusOfRooms(n.rooms) != statusOfRooms(was) {
 		w.logRooms(p, n)
 	}
-	return n.rooms != outage.RoomsLost
+	return n.rooms != outage.Lost
 }
 
 // mayHaveGroups reports whether n owns groups in t, or this process cannot know that yet.
@@ -117,11 +121,11 @@ func (w *World) mayHaveGroups(now mono.Time, p *pool, n *node, t *core.Table) bo
 }
 
 // statusOfRooms returns the value of core.NodeLoad.Unhealthy.
-func statusOfRooms(r outage.Rooms) string {
+func statusOfRooms(r outage.Tenure) string {
 	switch r {
-	case outage.RoomsServed:
+	case outage.Served:
 		return core.UnhealthyServing
-	case outage.RoomsInGrace, outage.RoomsStranded:
+	case outage.InGrace, outage.Stranded:
 		return core.UnhealthyInGrace
 	}
 	return ""
@@ -131,10 +135,10 @@ func (w *World) logRooms(p *pool, n *node) {
 	attrs := n.logAttrs(p)
 	grace := p.conf.Settings.Moves.Grace
 	switch {
-	case n.rooms == outage.RoomsServed:
+	case n.rooms == outage.Served:
 		w.log(slog.LevelWarn, "node fails its health checks but serves its connections; it keeps its groups and gets no new ones", attrs...)
 	case grace == 0 || !p.mover.HasGroups(p.table, n.conf.ID):
-	case n.rooms == outage.RoomsLost:
+	case n.rooms == outage.Lost:
 		w.log(slog.LevelWarn, "node did not return within moves.grace; its groups move to other nodes", attrs...)
 	default:
 		w.log(slog.LevelWarn, "node has failed; its groups wait for it to return", append(attrs, slog.Duration("grace", grace))...)

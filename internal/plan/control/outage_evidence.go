@@ -17,9 +17,9 @@ func symptomOf(r *core.ProbeResult) (none outage.Symptom) {
 	switch {
 	case r.OK:
 		return none
-	case r.Refused && r.Connected:
+	case r.MachineAnswered && r.Connected:
 		return outage.Errors
-	case r.Refused:
+	case r.MachineAnswered:
 		return outage.Refusal
 	case r.Connected:
 		return outage.Hang
@@ -63,7 +63,7 @@ func (w *World) hurryChecks(now mono.Time, p *pool, n *node) {
 	}
 	p.needsWitness = true
 	for i, asked := 1, 0; i < len(p.nodes) && asked < witnesses; i++ {
-		if o := p.nodes[(int(n.ref)+i)%len(p.nodes)]; p.fitness(now, o) > p.failingFitness(n) && !o.isUnreachable(now) {
+		if o := p.nodes[(int(n.ref)+i)%len(p.nodes)]; p.fitness(now, o) > p.failingFitness(n) && !o.isSilent(now) {
 			w.do(ProbeNow{Pool: p.conf.ID, Node: o.conf.ID, Awaited: awaited})
 			asked++
 		}
@@ -101,7 +101,7 @@ func (p *pool) surveyFitter(now mono.Time, than outage.Fitness) {
 	for _, n := range p.nodes {
 		if p.fitness(now, n) > than {
 			present = true
-			allSilent = allSilent && n.isUnreachable(now)
+			allSilent = allSilent && n.isSilent(now)
 			respondedAt = max(respondedAt, p.respondedAt(now, n))
 		}
 	}
@@ -128,13 +128,13 @@ func (p *pool) hasSubstitute(now mono.Time, n *node) bool {
 }
 
 // hasFailedForGood reports whether n has lost its keys, or would have if another node could take them.
-func (n *node) hasFailedForGood() bool { return n.dead || n.rooms == outage.RoomsStranded }
+func (n *node) hasFailedForGood() bool { return n.dead || n.rooms == outage.Stranded }
 
 // fitness returns how fit n is to take the sessions or rooms of another node. For rooms, all balancers must
 // come to the same result, so their agreement counts instead of this balancer's own findings.
 func (p *pool) fitness(now mono.Time, n *node) outage.Fitness {
 	isOpen := n.listed && p.table.Roster[n.ref].IsOpen()
-	unproven := p.awaitsCheck(n) || (n.health.State == core.Checking && n.outage.IsSilent(now))
+	unproven := p.awaitsCheck(n) || (n.health.State == core.Checking && n.outage.IsUnanswered(now))
 	works := n.via != nil || (n.health.State != core.Unhealthy && !n.outage.KeepsFailing(now))
 	if p.hasOwners() {
 		works = !n.outage.HasFailedForAll()
@@ -153,7 +153,7 @@ func (p *pool) fitness(now mono.Time, n *node) outage.Fitness {
 // servesDespiteFailure reports whether a node that is not in service still serves its clients.
 func (p *pool) servesDespiteFailure(n *node) bool {
 	if p.hasOwners() {
-		return n.rooms == outage.RoomsServed
+		return n.rooms == outage.Served
 	}
 	missedSince := n.outage.MissesChecksSince()
 	hangs := n.live.InFlight.Load() > 0 && missedSince != 0 && n.live.LastData.Load() < missedSince
@@ -169,8 +169,8 @@ func (p *pool) failingFitness(n *node) outage.Fitness {
 }
 
 // isUnreachable reports whether the machine of n has lately failed to respond, even to a handshake.
-func (n *node) isUnreachable(now mono.Time) bool {
-	return n.via == nil && n.outage.IsSilent(now) && n.outage.IsDown()
+func (n *node) isSilent(now mono.Time) bool {
+	return n.via == nil && n.outage.IsUnanswered(now) && n.outage.IsDown()
 }
 
 // respondedAt returns when n was last known to be reachable, or 0 if it is silent.
@@ -178,7 +178,7 @@ func (p *pool) respondedAt(now mono.Time, n *node) mono.Time {
 	switch {
 	case n.via != nil:
 		return now
-	case n.isUnreachable(now):
+	case n.isSilent(now):
 		return 0
 	case p.healthSettings(n).Kind == core.HealthNone:
 		return now // only the requests of the silent node may be there to find out

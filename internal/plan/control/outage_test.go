@@ -68,7 +68,7 @@ func guideRows(t *testing.T, results, least int) (rows []guideRow) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	faults := map[string]core.ProbeResult{"refuses connections": {Refused: true, NotListening: true, Reason: "refused"}, "is silent": checkTimesOut,
+	faults := map[string]core.ProbeResult{"refuses connections": {MachineAnswered: true, NotListening: true, Reason: "refused"}, "is silent": checkTimesOut,
 		"hangs": {Connected: true, Reason: "timeout"}, "fails its check": checkGets404}
 	failing := map[string]string{"work": "a", "do the same": "abc"}
 	pattern := `(?m)^\| ([a-z ]+) \| ([a-z ]+) \| (\d+) s \|` + strings.Repeat(` (stay|move|close|time out) \|`, results) + "$"
@@ -277,7 +277,7 @@ func TestStateLeavesADeadMachineForANodeThatIsTooSlowForItsChecks(t *testing.T) 
 
 func TestStateDoesNotMoveToANodeThatServesNobody(t *testing.T) {
 	hangs := core.ProbeResult{Connected: true, Reason: "timeout"}
-	fails := core.ProbeResult{Connected: true, Refused: true, Reason: "status 503"}
+	fails := core.ProbeResult{Connected: true, MachineAnswered: true, Reason: "status 503"}
 	play := func(s *stage, a, b core.ProbeResult) {
 		for range 60 {
 			s.deliverCheck("a", a)

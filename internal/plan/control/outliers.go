@@ -24,7 +24,7 @@ func (w *World) judgeOutliers(now mono.Time, p *pool) {
 		if n.listed {
 			up := p.view.Nodes[n.ref].AdminState == core.AdminUp
 			n.outlier.Out = n.health.State == core.Unhealthy || !up
-			n.outlier.Ejected = n.isEjectedForResponses() && up
+			n.outlier.Ejected = n.isEjectedForErrors() && up
 			n.outlier.LateChecks = n.outage.Fitness() == outage.Connects
 			p.outliers.Collect(&n.outlier, n.live, now)
 			w.judged = append(w.judged, &n.outlier)

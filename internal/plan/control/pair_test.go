@@ -146,7 +146,7 @@ func TestIsCutOff(t *testing.T) {
 	}{
 		"no node and no peer":      {"ab", Unknown, true},
 		"one node responds":        {"a", Unknown, false},
-		"the peer finds the same":  {"ab", Silent, false},
+		"the peer finds the same":  {"ab", NoAnswer, false},
 		"only the peer has a node": {"ab", Reached, true},
 	} {
 		s := joined(t, savedBy("me", "me p"), cacheConfig("ab", func(p *core.Pool) { p.Settings.Relay = core.RelayOff }), "p")
@@ -157,7 +157,7 @@ func TestIsCutOff(t *testing.T) {
 		}
 		s.silence(c.silent, 10*time.Second)
 		s.want(name, s.World().IsCutOff(s.now), c.want)
-		s.check("b", core.ProbeResult{Refused: true, Reason: "refused"})
+		s.check("b", core.ProbeResult{MachineAnswered: true, Reason: "refused"})
 		s.want(name+", and then a node refuses", s.World().IsCutOff(s.now), false)
 	}
 }

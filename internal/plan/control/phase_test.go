@@ -32,7 +32,7 @@ func (d deployment) list(nodes ...string) {
 }
 
 func (d deployment) check(node core.NodeID, ok bool) {
-	d.step("a", Probed{core.ProbeResult{Pool: d.snap.Pools[0].ID, Node: node, Addr: string(node) + ":80", OK: ok, Refused: !ok}})
+	d.step("a", Probed{core.ProbeResult{Pool: d.snap.Pools[0].ID, Node: node, Addr: string(node) + ":80", OK: ok, MachineAnswered: !ok}})
 	d.run(3)
 }
 

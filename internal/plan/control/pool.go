@@ -37,18 +37,18 @@ type pool struct {
 	createdAt       mono.Time
 	fitter          []outage.Others // by outage.Fitness, the nodes with a higher one; nil unless the pool holds state
 
-	view         core.PoolView // as last published
-	viewedAt     mono.Time     // when view was built
-	inPanic      bool          // no node takes traffic
-	cutOff       bool          // no node is directly reachable, so relays through peers are used
-	stale        bool          // the view is out of date
-	confirmed    bool          // a node has passed its first check since the view was built; by itself, that moves no request
-	urgent       bool          // a node has started or stopped taking traffic since the view was built
-	busy         bool          // see activity
-	stranded     bool          // all owners have failed for good; see isDead
-	needsWitness bool          // a node is silent, and no other has responded since
-	used         bool          // a node has had requests
-	facts        *poolFacts    // nil if out of date
+	view          core.PoolView // as last published
+	viewedAt      mono.Time     // when view was built
+	noHealthyNode bool          // no node takes traffic
+	cutOff        bool          // no node is directly reachable, so relays through peers are used
+	stale         bool          // the view is out of date
+	confirmed     bool          // a node has passed its first check since the view was built; by itself, that moves no request
+	urgent        bool          // a node has started or stopped taking traffic since the view was built
+	busy          bool          // see activity
+	stranded      bool          // all owners have failed for good; see isDead
+	needsWitness  bool          // a node is silent, and no other has responded since
+	used          bool          // a node has had requests
+	facts         *poolFacts    // nil if out of date
 }
 
 // node holds the control state of one node in a pool.
@@ -384,7 +384,7 @@ func (p *pool) retire() {
 	p.nodes = nil
 	p.notes = nil
 	p.view = core.PoolView{}
-	p.inPanic = false
+	p.noHealthyNode = false
 	p.facts = nil
 	p.mover = nil
 	p.rollout = rollout.State{}
@@ -527,7 +527,7 @@ func (p *pool) buildView(now mono.Time) {
 	if slices.Equal(v.Nodes, p.view.Nodes) {
 		v.Nodes = p.view.Nodes
 	}
-	p.inPanic = open > 0 && v.ActiveNodes == 0 && !unchecked
+	p.noHealthyNode = open > 0 && v.ActiveNodes == 0 && !unchecked
 	p.view = v
 	p.viewedAt = now
 	p.stale = false

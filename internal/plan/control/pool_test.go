@@ -47,7 +47,7 @@ func TestNodeAtANewAddressInheritsNoFailures(t *testing.T) {
 
 func TestReportFromBeforeANodeWasListedIsAnswered(t *testing.T) {
 	s := ledBy(t, "me", cacheConfig("b"))
-	s.from("p", reportOnA(Refused))
+	s.from("p", reportOnA(BadAnswer))
 	s.do(Configured{cacheConfig("ab")})
 	s.want("report", lastSent[[]NodeReport](s), reportOnA(Unknown))
 }

@@ -91,7 +91,7 @@ func TestRebalanceMovesNoGroupWhileThatCouldBeInVain(t *testing.T) {
 	for name, obstacle := range map[string]func(*stage){
 		"nothing":            func(*stage) {},
 		"a degraded node":    func(s *stage) { s.check("b", checkTimesOut) },
-		"a node a peer lost": func(s *stage) { s.from("p", []NodeReport{{Pool: "fn", Node: "b", Reach: Silent}}) },
+		"a node a peer lost": func(s *stage) { s.from("p", []NodeReport{{Pool: "fn", Node: "b", Reach: NoAnswer}}) },
 		"a minority":         func(s *stage) { s.reach("") },
 		"a node that only a peer lists": func(s *stage) {
 			s.from("p", Lists{AgentNodes: AgentNodes{"fn": {"agent": {"b"}}}})

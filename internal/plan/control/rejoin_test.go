@@ -57,7 +57,7 @@ func TestUpgradedBalancerWaitsForItsPeersBeforeItDeclaresADeath(t *testing.T) {
 	c := newStrictCluster(t, "a", "b", "c")
 	c.upgrade("a")
 	c.step("a", graceConfig(core.Available, "ab"))
-	c.step("a", Probed{core.ProbeResult{Pool: "fn", Node: "a", Addr: "a:80", Refused: true, Reason: "refused"}})
+	c.step("a", Probed{core.ProbeResult{Pool: "fn", Node: "a", Addr: "a:80", MachineAnswered: true, Reason: "refused"}})
 	c.runFor(rejoinTimeout / 2)
 	if c.pool("a").Liveness.IsDead(0) {
 		t.Error("the node's keys have moved before the peers could report that they reach it")

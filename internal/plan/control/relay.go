@@ -8,7 +8,7 @@ import "roost/internal/core"
 // spread over all of them.
 func (w *World) findRelay(p *pool, n *node) *core.RelayPath {
 	mayRelay := p.conf.Settings.Relay != core.RelayOff && !p.isBarred(n)
-	if !mayRelay || n.dead || !n.reach(p).unreachable() {
+	if !mayRelay || n.dead || !n.reach(p).isFailure() {
 		return nil
 	}
 	c := &w.cluster

@@ -20,7 +20,7 @@ func TestUnhealthyNodeKeepsItsSessionsWhileItIsReachableAndInGrace(t *testing.T)
 		connected, want bool
 	}{{4, true, true}, {1, false, false}, {24, true, true}, {3, true, false}} {
 		for range step.seconds {
-			c.all(Probed{core.ProbeResult{Pool: "fn", Node: "a", Addr: "a:80", Refused: true, Connected: step.connected, Reason: "failed"}})
+			c.all(Probed{core.ProbeResult{Pool: "fn", Node: "a", Addr: "a:80", MachineAnswered: true, Connected: step.connected, Reason: "failed"}})
 			c.runFor(time.Second)
 		}
 		if n := c.pool("lb2").Nodes[0]; n.InGrace != step.want || n.EffectiveWeight != 0 {

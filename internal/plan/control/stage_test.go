@@ -143,9 +143,9 @@ func (s *stage) run(d time.Duration) {
 // Results for stage.check.
 var (
 	checkPasses    = core.ProbeResult{OK: true}
-	checkIsRefused = core.ProbeResult{Refused: true, Reason: "refused"}
+	checkIsRefused = core.ProbeResult{MachineAnswered: true, Reason: "refused"}
 	checkTimesOut  = core.ProbeResult{Reason: "timeout", Failure: core.CheckTimeout}
-	checkGets404   = core.ProbeResult{Refused: true, Connected: true, Reason: "status 404", Failure: core.CheckNotFound}
+	checkGets404   = core.ProbeResult{MachineAnswered: true, Connected: true, Reason: "status 404", Failure: core.CheckNotFound}
 )
 
 // check delivers a result for the node of each letter, and waits for the snapshot.

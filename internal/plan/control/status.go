@@ -68,7 +68,7 @@ func (w *World) updateFacts() {
 func (p *pool) newFacts(overridden intent.Overridden, offset mono.Offset) *poolFacts {
 	t := p.table
 	f := &poolFacts{live: p.live, status: core.PoolStatus{ID: p.conf.ID, Epoch: t.Epoch.String(), Digest: t.Digest.String(),
-		Slots: t.Slots(), Homes: int(t.Policy.Homes), Pins: p.pins, Notes: p.notes, Panic: p.inPanic,
+		Slots: t.Slots(), Homes: int(t.Policy.Homes), Pins: p.pins, Notes: p.notes, Panic: p.noHealthyNode,
 		ListedHomes: int(overridden.Homes), BeatenPins: overridden.Pins}}
 	f.status.Strict = p.table.Policy.Owner == core.Strict
 	f.status.Minority = p.view.Minority
@@ -219,7 +219,7 @@ func (f *poolFacts) withCounters(now mono.Time) core.PoolStatus {
 	s.Waiting = f.live.Waiting.Load()
 	s.Spills = f.live.Spills.Load()
 	s.Retries = f.live.Retries.Load()
-	s.Panics = f.live.Panics.Load()
+	s.Panics = f.live.LastResorts.Load()
 	if s.Moves != nil {
 		moves := *s.Moves
 		moves.Moved = f.live.Moved.Load()

@@ -132,7 +132,7 @@ func (s *player) play(directives string) string {
 				r.OK = true
 				r.Reason = ""
 			}
-			r.Refused = strings.HasPrefix(r.Reason, "refused")
+			r.MachineAnswered = strings.HasPrefix(r.Reason, "refused")
 			s.step(Probed{r})
 		case "count":
 			s.count(f[1], f[2], f[3:])

@@ -239,16 +239,16 @@ func (w *World) publishDue(now mono.Time, isTick bool) {
 
 // updateView rebuilds p's view, and logs when the pool loses or regains its last healthy node.
 func (w *World) updateView(now mono.Time, p *pool) {
-	was := p.inPanic
+	was := p.noHealthyNode
 	before := p.view
 	p.buildView(now)
 	p.view.Pace = w.pace(now, p)
 	w.updateMinority(now, p, &before)
 	w.updateRecentlyUp(now, p)
 	switch {
-	case p.inPanic && !was:
+	case p.noHealthyNode && !was:
 		w.log(slog.LevelError, "no node of the pool is healthy: "+p.describeFallback(), slog.String("pool", string(p.conf.ID)))
-	case was && !p.inPanic:
+	case was && !p.noHealthyNode:
 		w.log(slog.LevelInfo, "pool has nodes again", slog.String("pool", string(p.conf.ID)), slog.Int("nodes", p.view.ActiveNodes))
 	}
 }

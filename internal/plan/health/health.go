@@ -153,9 +153,9 @@ func (n *Node) RequestsEnded(cfg *core.HealthSettings, now mono.Time, p Passive)
 
 // NoteService records the request outcomes of an ejected node. Its sessions and rooms may still use it, as may any
 // request while no node is healthy. Once it has served those for cfg.Eject without a failure, an ejection for silence
-// expires. Others expire only if inPanic is set, because a node that crashes or fails in bursts also serves well in between.
-func (n *Node) NoteService(cfg *core.HealthSettings, now mono.Time, p Passive, inPanic bool) {
-	mayExpire := n.State == core.Unhealthy && (n.wasSilent || inPanic)
+// expires. Others expire only if noHealthyNode is set, because a node that crashes or fails in bursts also serves well in between.
+func (n *Node) NoteService(cfg *core.HealthSettings, now mono.Time, p Passive, noHealthyNode bool) {
+	mayExpire := n.State == core.Unhealthy && (n.wasSilent || noHealthyNode)
 	switch {
 	case !mayExpire || p.ConnectFail+p.Broken+p.Errors > 0:
 		n.servesSince = 0

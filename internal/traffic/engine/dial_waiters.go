@@ -93,8 +93,8 @@ func (l *loop) runWaiter(d *dialing) {
 
 // park makes d wait for its key's owner, for the node of its session, or for a ready node. It returns false if the pool's hold time has elapsed or
 // too many dials are parked.
-func (l *loop) park(d *dialing, pool *core.PoolView, refusal core.Refusal) bool {
-	if !l.mayPark(d, proxy.ParkLimit(pool, refusal)) {
+func (l *loop) park(d *dialing, pool *core.PoolView, obstacle core.Obstacle) bool {
+	if !l.mayPark(d, proxy.ParkLimit(pool, obstacle)) {
 		return false
 	}
 	l.addParked(d)

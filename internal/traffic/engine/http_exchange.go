@@ -215,7 +215,7 @@ func (l *loop) attempt(ex *exchange, input []byte) {
 	}
 	if ex.InSubrequest() && ex.SubrequestOverdue(l.now) {
 		l.saveInput(ex.client, input)
-		l.sendLocalReply(ex, ex.Refused(core.RefusedTried))
+		l.sendLocalReply(ex, ex.Refused(core.AllNodesTried))
 		return
 	}
 	if ex.Record.Tries > 0 {
@@ -226,25 +226,25 @@ func (l *loop) attempt(ex *exchange, input []byte) {
 		l.awaitTransfer(ex, t)
 		return
 	}
-	refusal := l.chooseNode(ex)
-	for refusal == core.RefusedUnknownKey || refusal == core.RefusedUnknownNode {
-		if l.awaitSession(ex, refusal, input) {
+	obstacle := l.chooseNode(ex)
+	for obstacle == core.KeyUnknown || obstacle == core.NodeUnknown {
+		if l.awaitSession(ex, obstacle, input) {
 			return
 		}
-		refusal = l.chooseNode(ex)
+		obstacle = l.chooseNode(ex)
 	}
-	if refusal == core.NotRefused {
+	if obstacle == core.NoObstacle {
 		l.connectNode(ex, input)
 		return
 	}
 	l.suspendInput(ex, input)
 	switch {
-	case ex.MayQueue(refusal) && l.enqueue(ex, refusal):
+	case ex.MayQueue(obstacle) && l.enqueue(ex, obstacle):
 		// tryOffer continues when a node has capacity.
-	case refusal == core.RefusedUndecided && l.park(ex.ownDial(), ex.Pool, refusal):
+	case obstacle == core.OwnerUndecided && l.park(ex.ownDial(), ex.Pool, obstacle):
 		// runWaiter will retry.
 	default:
-		l.sendLocalReply(ex, ex.Refused(refusal))
+		l.sendLocalReply(ex, ex.Refused(obstacle))
 	}
 }
 
@@ -256,9 +256,9 @@ func (l *loop) suspendInput(ex *exchange, input []byte) {
 	}
 }
 
-func (l *loop) chooseNode(ex *exchange) core.Refusal {
+func (l *loop) chooseNode(ex *exchange) core.Obstacle {
 	if ex.Record.Tries == 0 && ex.Pool.Live.Waiting.Load() > 0 && !ex.Pool.WaitsForNodes() {
-		return core.RefusedFull // any node can serve the queued requests, so the queue decides the order
+		return core.PoolFull // any node can serve the queued requests, so the queue decides the order
 	}
 	return ex.Choose(l.random(), l.now)
 }

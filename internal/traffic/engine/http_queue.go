@@ -50,7 +50,7 @@ type queued struct {
 
 	queuedAt         mono.Time
 	since, restUntil mono.Time
-	refusal          core.Refusal // the latest
+	obstacle         core.Obstacle // the latest
 	waitsFor         core.NodeRef
 	ticket           admit.Ticket
 	key              core.KeyHash
@@ -79,17 +79,17 @@ const (
 const queueCheckEvery = 50 * time.Millisecond
 
 // enqueue adds a refused exchange to its pool's queue. It returns false if the queue is full.
-func (l *loop) enqueue(ex *exchange, refusal core.Refusal) bool {
+func (l *loop) enqueue(ex *exchange, obstacle core.Obstacle) bool {
 	pool := ex.Pool.Live
 	if int(pool.Waiting.Add(1)) > ex.Pool.Settings.QueueLen && !l.evictFor(ex) {
 		pool.Waiting.Add(-1)
 		return false
 	}
-	timeout, rest := ex.Enqueued(refusal, l.now)
+	timeout, rest := ex.Enqueued(obstacle, l.now)
 	ex.phase = phaseQueued
 	ex.queue = pool
 	e := &queued{ex: ex, loop: l, queuedAt: ex.QueuedAt(), since: l.now}
-	e.noteRefusal(refusal, rest)
+	e.noteObstacle(obstacle, rest)
 	l.queues[pool] = append(l.queues[pool], e)
 	l.arm(ex.client, timeout)
 	l.wakeBy(l.now.Add(queueCheckEvery))
@@ -120,8 +120,8 @@ func (l *loop) lockQueues(f func()) {
 	f()
 }
 
-func (e *queued) noteRefusal(refusal core.Refusal, rest time.Duration) {
-	e.refusal = refusal
+func (e *queued) noteObstacle(obstacle core.Obstacle, rest time.Duration) {
+	e.obstacle = obstacle
 	if rest > 0 {
 		e.restUntil = e.loop.now.Add(rest)
 	}
@@ -137,7 +137,7 @@ func (e *queued) noteRefusal(refusal core.Refusal, rest time.Duration) {
 
 // dequeue removes an exchange from its queue, and returns the reason for which it last waited.
 // tryOffer passes on a pending offer when it arrives.
-func (l *loop) dequeue(ex *exchange) core.Refusal {
+func (l *loop) dequeue(ex *exchange) core.Obstacle {
 	pool := ex.queue
 	mine := l.queues[pool]
 	i := slices.IndexFunc(mine, func(e *queued) bool { return e.ex == ex })
@@ -161,7 +161,7 @@ func (l *loop) dequeue(ex *exchange) core.Refusal {
 	ex.Record.Queued += int64(l.now.Sub(e.since))
 	pool.Waiting.Add(-1)
 	l.arm(ex.client, 0)
-	return e.refusal
+	return e.obstacle
 }
 
 // wakeQueue offers the capacity freed by an ended attempt.
@@ -256,16 +256,16 @@ func (l *loop) sendOffers() {
 func (l *loop) tryOffer(e *queued) {
 	ex := e.ex
 	q := e.queue
-	var refusal core.Refusal
+	var obstacle core.Obstacle
 	outage := false
 	if ex != nil {
 		ex.Refresh(l.engine.opts.Snapshot.Load())
-		outage = e.refusal == core.RefusedEmpty && ex.Pool.ActiveNodes == 0 && ex.Pool.KeepsConversations()
+		outage = e.obstacle == core.PoolEmpty && ex.Pool.ActiveNodes == 0 && ex.Pool.KeepsConversations()
 		if !ex.Pool.WaitsForNodes() {
 			e.ticket.Drop() // the slots of the other tickets stay promised
 		}
-		refusal = l.chooseForQueued(ex)
-		if !ex.MayQueue(refusal) {
+		obstacle = l.chooseForQueued(ex)
+		if !ex.MayQueue(obstacle) {
 			l.dequeue(ex)
 		}
 	}
@@ -281,12 +281,12 @@ func (l *loop) tryOffer(e *queued) {
 			}
 			return
 		}
-		e.noteRefusal(refusal, ex.StillQueued(refusal))
+		e.noteObstacle(obstacle, ex.StillQueued(obstacle))
 		retry := ex.Record.Tries > 0 && e.waitsFor == core.NoNode // a node that it has tried may have room
 		ownerChanged := ex.Pool.HasOwners() && e.waitsFor != e.slot
 		if ownerChanged && e.probe == probeEach { // later requests may wait for the previous owner too
 			l.makeOffers(q, slices.Index(q.entries, e)+1, probeEach)
-		} else if retry || (e.probe == probeNone && ex.Pool.WaitsForNodes() && refusal != core.RefusedEmpty) {
+		} else if retry || (e.probe == probeNone && ex.Pool.WaitsForNodes() && obstacle != core.PoolEmpty) {
 			l.makeOffers(q, slices.Index(q.entries, e)+1, min(e.probe, probeAny))
 		}
 		if e.round != q.round { // this offer may have hidden a slot that was freed meanwhile
@@ -294,17 +294,17 @@ func (l *loop) tryOffer(e *queued) {
 		}
 	})
 	if ex != nil && e.ex == nil {
-		l.admitted(ex, refusal)
+		l.admitted(ex, obstacle)
 	}
 }
 
 // admitted continues where attempt (http_exchange.go) left off.
-func (l *loop) admitted(ex *exchange, refusal core.Refusal) {
+func (l *loop) admitted(ex *exchange, obstacle core.Obstacle) {
 	defer l.recoverPanic(ex.client)
 	switch {
-	case refusal == core.RefusedUndecided && l.park(ex.ownDial(), ex.Pool, refusal):
-	case refusal != core.NotRefused:
-		l.sendLocalReply(ex, ex.Refused(refusal))
+	case obstacle == core.OwnerUndecided && l.park(ex.ownDial(), ex.Pool, obstacle):
+	case obstacle != core.NoObstacle:
+		l.sendLocalReply(ex, ex.Refused(obstacle))
 	default:
 		l.connectNode(ex, l.input(ex.client))
 	}

@@ -138,11 +138,11 @@ func TestReadersThatTakeNothingGoFirstWhenMemoryIsShort(t *testing.T) {
 		head         string        // longHead is refused above the budget, so those transfers cannot exceed it far
 		wantClosed   bool
 	}{
-		{"dead, at the budget", deadAfter, deadAfter, longHead, true},
-		{"idle until now, at the budget", deadAfter, 0, longHead, false},
-		{"paused, at the budget", pausedAfter, deadAfter, longHead, false},
-		{"paused, far above the budget", pausedAfter, deadAfter, unlimitedHead, true},
-		{"slow, far above the budget", 0, deadAfter, unlimitedHead, false},
+		{"dead, at the budget", goneAfter, goneAfter, longHead, true},
+		{"idle until now, at the budget", goneAfter, 0, longHead, false},
+		{"paused, at the budget", pausedAfter, goneAfter, longHead, false},
+		{"paused, far above the budget", pausedAfter, goneAfter, unlimitedHead, true},
+		{"slow, far above the budget", 0, goneAfter, unlimitedHead, false},
 	} {
 		s := newLoopWithMemory(t, 4<<20)
 		oldest, _ := s.slowDownload(longHead, 0)
@@ -173,7 +173,7 @@ func TestDeadReadersLeaveRoomForABurstUnlessLongPausesAreAllowed(t *testing.T) {
 		if s.loop.engine.transfersFull.Load() {
 			t.Fatal("the readers exceed the budget, want only half of it")
 		}
-		s.pass(deadAfter + time.Second)
+		s.pass(goneAfter + time.Second)
 		if hasRoom := !s.loop.engine.transfersTight.Load(); hasRoom != wantClosed || dead[0].closed != wantClosed {
 			t.Errorf("send timeout %v: half of the budget is free: %v, and the first reader is closed: %v; want both %v", timeout, hasRoom, dead[0].closed, wantClosed)
 		}

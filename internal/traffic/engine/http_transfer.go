@@ -34,7 +34,7 @@ func (l *loop) currentTransfer(pool *core.PoolLive) *core.Transfer {
 // requests for its room are in the pool's queue, the exchange joins them instead.
 func (l *loop) awaitTransfer(ex *exchange, t *core.Transfer) {
 	ex.WaitForOwner()
-	if l.hasQueuedKeyOf(ex) && l.enqueue(ex, core.RefusedFull) {
+	if l.hasQueuedKeyOf(ex) && l.enqueue(ex, core.PoolFull) {
 		return
 	}
 	l.awaitedTransfers[ex.Pool.Live] = t
@@ -55,11 +55,11 @@ func (l *loop) hasQueuedKeyOf(ex *exchange) (found bool) {
 
 // chooseForQueued is like Exchange.Choose, but treats the new owner as full during a transfer. The queue's timeout
 // starts again, because it may be shorter than the transfer.
-func (l *loop) chooseForQueued(ex *exchange) core.Refusal {
+func (l *loop) chooseForQueued(ex *exchange) core.Obstacle {
 	if t := l.currentTransfer(ex.Pool.Live); t != nil && ex.IsMovedBy(t) {
 		ex.WaitForOwner()
 		l.arm(ex.client, max(ex.Pool.Settings.QueueTimeout, 2*queueCheckEvery))
-		return core.RefusedFull
+		return core.PoolFull
 	}
 	return ex.Choose(l.random(), l.now)
 }

@@ -28,16 +28,16 @@ const (
 	awaitNodeEvery = 20 * time.Millisecond
 )
 
-// awaitSession handles RefusedUnknownKey and RefusedUnknownNode. It reports whether the exchange now
+// awaitSession handles KeyUnknown and NodeUnknown. It reports whether the exchange now
 // waits. Otherwise the next choice is final.
-func (l *loop) awaitSession(ex *exchange, refusal core.Refusal, input []byte) bool {
+func (l *loop) awaitSession(ex *exchange, obstacle core.Obstacle, input []byte) bool {
 	others := l.engine.opts.Recaller
 	switch {
 	case others == nil || !others.HasOthers():
 		ex.Key.Recall = false
 		ex.Key.AwaitNode = false
 		return false
-	case refusal == core.RefusedUnknownKey:
+	case obstacle == core.KeyUnknown:
 		ex.Key.Recall = false
 		l.recall(ex, input)
 		return true

@@ -245,8 +245,9 @@ func TestDismissedSessionStaysOnItsNewNode(t *testing.T) {
 	s.turns(2)
 	s.changePool(func(p *core.PoolView) { p.Nodes[0].Dismissed = nil })
 	s.client(1<<20, getRequest)
-	if got := s.live().InFlight.Load(); got != 0 {
-		t.Errorf("the session's former node has %d requests, want 0", got)
+	nodes := s.snap.Load().Pools[0].Nodes
+	if former, current := nodes[0].Live.InFlight.Load(), nodes[1].Live.InFlight.Load(); former != 0 || current != 1 {
+		t.Errorf("the session's former node has %d requests and its new one %d, want 0 and 1", former, current)
 	}
 }
 

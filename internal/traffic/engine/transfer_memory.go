@@ -61,9 +61,9 @@ const (
 
 	// deliveryTime is how long a message may wait for its acknowledgment before its connection can be reset.
 	deliveryTime = time.Second
-	// A reader that takes no data has paused after pausedAfter, and seems dead after deadAfter.
+	// A reader that takes no data has paused after pausedAfter, and seems dead after goneAfter.
 	pausedAfter = 5 * time.Second
-	deadAfter   = 30 * time.Second
+	goneAfter   = 30 * time.Second
 	// usualSendTimeout is the default for HTTP.
 	usualSendTimeout = time.Minute
 
@@ -145,12 +145,12 @@ func (l *loop) checkTransfers() {
 		budget = max(budget-e.opts.MemoryInUse()-e.heldBySockets(), leastBudget)
 	}
 	if all > budget/2 {
-		own -= l.timeOutDeadReaders()
+		own -= l.timeOutGoneReaders()
 		all = e.heldByTransfers()
 	}
 	if all > budget {
 		want := int64(float64(all-budget) / float64(all) * float64(own))
-		want = l.shedWhere(want, func(c *conn, t transfer) bool { return l.hasPaused(c, t, deadAfter) })
+		want = l.shedWhere(want, func(c *conn, t transfer) bool { return l.hasPaused(c, t, goneAfter) })
 		if all > budget/8*9 {
 			l.shedTransfers(want)
 		}
@@ -197,11 +197,11 @@ func (e *Engine) heldBySockets() int64 {
 	return e.descriptors.open.Load() * emptySocket
 }
 
-// timeOutDeadReaders ends the transfers whose readers seem dead and may not pause for long. It returns their bytes.
-func (l *loop) timeOutDeadReaders() (freed int64) {
+// timeOutGoneReaders ends the transfers whose readers seem dead and may not pause for long. It returns their bytes.
+func (l *loop) timeOutGoneReaders() (freed int64) {
 	m := &l.transfers
 	for _, t := range m.watched {
-		if c := l.slab.find(t.client); c != nil && t.bytes > minTransfer && !c.mayPauseLong() && l.hasPaused(c, t, deadAfter) {
+		if c := l.slab.find(t.client); c != nil && t.bytes > minTransfer && !c.mayPauseLong() && l.hasPaused(c, t, goneAfter) {
 			l.timeOutReader(c)
 			freed += t.bytes
 		}

@@ -101,7 +101,7 @@ func TestDeadReadersWithinTheBudgetAreRecordedAsTimeouts(t *testing.T) {
 			s.settle()
 			s.pass(measureEvery)
 		}
-		s.pass(deadAfter + time.Second)
+		s.pass(goneAfter + time.Second)
 		if r := s.last(); !r.Aborted || r.Reason != "" || r.Cause != wantCause {
 			t.Errorf("record = %+v, want Aborted without a reason, and with cause %q", r, wantCause)
 		}

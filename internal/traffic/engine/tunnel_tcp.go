@@ -107,11 +107,11 @@ func (l *loop) connectTCP(t *tunnel) {
 	d.node = &t.node
 	d.settings = &tcp.settings
 	d.attempt = &tcp.Attempt
-	switch refusal := tcp.Choose(l.random(), l.now); {
-	case tcp.MayPark(refusal) && l.park(d, tcp.Pool, refusal):
+	switch obstacle := tcp.Choose(l.random(), l.now); {
+	case tcp.MayPark(obstacle) && l.park(d, tcp.Pool, obstacle):
 		return // runWaiter tries again
-	case refusal != core.NotRefused:
-		l.rejectTCP(t.client, tcp, tcp.Refused(refusal))
+	case obstacle != core.NoObstacle:
+		l.rejectTCP(t.client, tcp, tcp.Refused(obstacle))
 		return
 	}
 	tcp.phase = phaseConnecting

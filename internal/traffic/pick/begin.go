@@ -16,7 +16,7 @@ type Request struct {
 	Kind           core.RequestKind
 	PeerDialFailed bool // an attempt has ended with a core.PeerDialError
 
-	// Awaited is the node for which the request must wait, after RefusedFull. It is NoNode if any will do.
+	// Awaited is the node for which the request must wait, after PoolFull. It is NoNode if any will do.
 	Awaited core.NodeRef
 
 	session     bool
@@ -34,7 +34,7 @@ func (r *Request) InSession() bool { return r.session }
 //
 // The hard limit is exact. The other limits only balance the load, so concurrent calls may exceed
 // them by one request each. Exactness would cost a compare-and-swap loop on the hottest cache lines.
-func Begin(p *core.PoolView, k *core.Key, r *Request, rnd uint64, now mono.Time) (a core.Attempt, _ core.Refusal) {
+func Begin(p *core.PoolView, k *core.Key, r *Request, rnd uint64, now mono.Time) (a core.Attempt, _ core.Obstacle) {
 	s := search{pool: p, request: r, key: k, rnd: rnd, now: now}
 	s.locateKey()
 	s.countRequest(&a)
@@ -46,16 +46,16 @@ func Begin(p *core.PoolView, k *core.Key, r *Request, rnd uint64, now mono.Time)
 	}
 
 	c := s.choose(&conv)
-	for c.refusal == core.NotRefused && !claim(p, c.node, s.reserve()) {
+	for c.obstacle == core.NoObstacle && !claim(p, c.node, s.reserve()) {
 		c = s.choose(&conv) // another thread took the node's last slot
 	}
-	if c.refusal != core.NotRefused {
+	if c.obstacle != core.NoObstacle {
 		decrementInFlight(p.Live, &a)
 		r.Awaited = c.node
 		if r.own == foundSilent {
 			r.own = awaitsSilent
 		}
-		return core.Attempt{}, c.refusal
+		return core.Attempt{}, c.obstacle
 	}
 
 	startAttempt(p, &a, &r.History, c)
@@ -75,7 +75,7 @@ func Begin(p *core.PoolView, k *core.Key, r *Request, rnd uint64, now mono.Time)
 	} else if r.session && !k.Stays {
 		recordSession(&s, c)
 	}
-	return a, core.NotRefused
+	return a, core.NoObstacle
 }
 
 // keyStays reports whether the key keeps its node whatever the load.
@@ -126,8 +126,8 @@ func (s *search) countAtNode(a *core.Attempt, c choice) {
 // that stalls the CPU.
 func startAttempt(p *core.PoolView, a *core.Attempt, h *retry.History, c choice) {
 	switch {
-	case c.why == core.WhyPanic:
-		p.Live.Panics.Add(1)
+	case c.why == core.WhyLastResort:
+		p.Live.LastResorts.Add(1)
 	case h.NodesTried() > 0 || h.MustRedial():
 		c.why = core.WhyRetry
 	}

@@ -84,7 +84,7 @@ func (s *search) chooseWithinHomes() (_ choice, ok bool) {
 		least.offer(c, cautiousLoad(s.pool, ref, 0, s.now))
 	}
 	if !least.found && someFull && s.wouldFillPool() {
-		return refuse(core.RefusedFailingKey), true
+		return noNode(core.KeyFailing), true
 	}
 	return least.choice, least.found
 }

@@ -21,7 +21,7 @@ func (s *search) choose(conv *conversation) choice {
 	s.passed = passedNodes{inBackoff: core.NoNode}
 
 	if s.ending == nil && history.MustRest(p, s.request.Kind) {
-		return refuse(core.RefusedEmpty)
+		return noNode(core.PoolEmpty)
 	}
 	if history.BlamesOwnNetwork() && !p.HasOwners() && !p.KeepsSessions() {
 		if c, ok := s.chooseRelayed(); ok {
@@ -56,18 +56,18 @@ func (s *search) choose(conv *conversation) choice {
 
 // choice is either a node and the reason for choosing it, or a refusal.
 type choice struct {
-	node    core.NodeRef // with a refusal, the node to wait for, or NoNode
-	why     core.Why
-	refusal core.Refusal
-	spilled bool // overflowed past the homes because of load
-	adopted bool // see chooseAdopter
-	ownNode bool // the node has the request's session
+	node     core.NodeRef // with a refusal, the node to wait for, or NoNode
+	why      core.Why
+	obstacle core.Obstacle
+	spilled  bool // overflowed past the homes because of load
+	adopted  bool // see chooseAdopter
+	ownNode  bool // the node has the request's session
 }
 
-func refuse(r core.Refusal) choice { return choice{node: core.NoNode, refusal: r} }
+func noNode(r core.Obstacle) choice { return choice{node: core.NoNode, obstacle: r} }
 
 // waitFor makes the request wait in the queue for a node that is at its hard limit.
-func waitFor(ref core.NodeRef) choice { return choice{node: ref, refusal: core.RefusedFull} }
+func waitFor(ref core.NodeRef) choice { return choice{node: ref, obstacle: core.PoolFull} }
 
 // chooseOrWait chooses a node whatever its load limit, or makes the request wait if it is at its hard limit.
 func (s *search) chooseOrWait(ref core.NodeRef, why core.Why) choice {

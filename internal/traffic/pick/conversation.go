@@ -59,7 +59,7 @@ func chooseForConversation(s *search, conv *conversation) choice {
 		}
 	}
 	c := conv.chooseAnother(s)
-	if c.refusal != core.NotRefused && s.affinity.waits {
+	if c.obstacle != core.NoObstacle && s.affinity.waits {
 		c.node = conv.node // it keeps its place in the queue of its own node
 	}
 	return c

@@ -20,7 +20,7 @@ func (conv *conversation) record(s *search, a *core.Attempt, why core.Why) {
 	switch {
 	case conv.standing == onNode && s.keyLoad.InFlight > 0 && size>>10 <= conv.lastSize>>10:
 		// A smaller request beside another one does not carry the conversation's history.
-	case why == core.WhyPanic || a.Try > 0:
+	case why == core.WhyLastResort || a.Try > 0:
 		s.request.binds = true // otherwise a short outage of all nodes would move every key
 	default:
 		size = m.Put(a.Key, a.Node, size, s.now)
@@ -53,7 +53,7 @@ func Responded(p *core.PoolView, a *core.Attempt, r *Request, status uint16, bus
 	if !ok || a.Key == 0 || r.Kind == core.Query {
 		return
 	}
-	firstAtNode := a.Why != core.WhyRemembered && a.Why != core.WhyHot && a.Why != core.WhyPanic
+	firstAtNode := a.Why != core.WhyRemembered && a.Why != core.WhyHot && a.Why != core.WhyLastResort
 	refused := firstAtNode || isFull(status, busy) || refusalsOf(a.Live).count(now)
 	if refused && m.Get(a.Key, now).Node == a.Node {
 		m.Unbind(a.Key, now)

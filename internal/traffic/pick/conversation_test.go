@@ -156,8 +156,8 @@ func TestConversationsWithTheSameFirstMessageSpread(t *testing.T) {
 	for _, slots := range []int{0, 10} {
 		p, k, _ := conversations(t, slots)
 		for i := range 40 {
-			if _, refusal := pick.Begin(p, k, generation(0), uint64(i)*0x9e3779b97f4a7c15, now); refusal != core.NotRefused {
-				t.Fatalf("in_flight %d: Begin refused request %d with %v, want a node", slots, i, refusal)
+			if _, obstacle := pick.Begin(p, k, generation(0), uint64(i)*0x9e3779b97f4a7c15, now); obstacle != core.NoObstacle {
+				t.Fatalf("in_flight %d: Begin refused request %d with %v, want a node", slots, i, obstacle)
 			}
 		}
 		for _, n := range p.Nodes {

@@ -25,9 +25,9 @@ func chooseForData(s *search) choice {
 	case n.MayOwn:
 		return s.chooseOwner(ref, whyAt(&w, 0, true))
 	case n.LastResort && p.ActiveNodes == 0 && !p.Settings.RefuseUnhealthy:
-		return s.chooseOwner(ref, core.WhyPanic)
+		return s.chooseOwner(ref, core.WhyLastResort)
 	case p.Table.Policy.HoldFor > 0:
-		return refuse(core.RefusedUndecided)
+		return noNode(core.OwnerUndecided)
 	}
-	return refuse(core.RefusedOwner)
+	return noNode(core.OwnerUnreachable)
 }

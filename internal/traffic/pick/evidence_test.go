@@ -15,9 +15,9 @@ import (
 func sampled(t *testing.T, p *core.PoolView, k *core.Key, o core.Outcome) []core.Sample {
 	t.Helper()
 	var tried pick.Request
-	a, refusal := pick.Begin(p, k, &tried, 1, now)
-	if refusal != core.NotRefused {
-		t.Fatalf("Begin refused with %v, want a node", refusal)
+	a, obstacle := pick.Begin(p, k, &tried, 1, now)
+	if obstacle != core.NoObstacle {
+		t.Fatalf("Begin refused with %v, want a node", obstacle)
 	}
 	if o.Status != 0 && !o.CallFailed {
 		pick.HeadArrived(&a, o.Status, o.Nanos)

@@ -121,5 +121,5 @@ func HasAlternative(p *core.PoolView, a *core.Attempt, k *core.Key, sent bool, r
 	s := search{pool: p, request: r, key: k, rnd: rnd, now: now, total: nextLoad(p), ending: a.Live}
 	s.locateKey()
 	c := s.choose(&conversation{}) // a conversation may use the same nodes as a key of a cache
-	return c.refusal == core.NotRefused && c.why != core.WhyPanic
+	return c.obstacle == core.NoObstacle && c.why != core.WhyLastResort
 }

@@ -186,8 +186,8 @@ func TestHistoryDecidesRetries(t *testing.T) {
 			broke = broke || outcome.Fault == core.FaultReset
 			made++
 		}
-		if want := strings.Contains(c.attempts, "down") || strings.Contains(c.attempts, "silent"); tried.History.IsOutage(p, core.RefusedTried) != want {
-			t.Errorf("%+v: IsOutage = %t, want %t", c, tried.History.IsOutage(p, core.RefusedTried), want)
+		if want := strings.Contains(c.attempts, "down") || strings.Contains(c.attempts, "silent"); tried.History.IsOutage(p, core.AllNodesTried) != want {
+			t.Errorf("%+v: IsOutage = %t, want %t", c, tried.History.IsOutage(p, core.AllNodesTried), want)
 		}
 	}
 }
@@ -223,9 +223,9 @@ func TestBusyResponseIsForwardedWithoutAnotherNode(t *testing.T) {
 		change(p)
 		p.Seal()
 		var tried pick.Request
-		a, refusal := pick.Begin(p, key("k"), &tried, 1, now)
-		if refusal != core.NotRefused {
-			t.Fatalf("%s: Begin refused with %v, want a node", name, refusal)
+		a, obstacle := pick.Begin(p, key("k"), &tried, 1, now)
+		if obstacle != core.NoObstacle {
+			t.Fatalf("%s: Begin refused with %v, want a node", name, obstacle)
 		}
 		o := core.Outcome{Stage: core.StageHead, Status: 503, Busy: true, Sent: true}
 		if got := pick.Finish(p, &a, &o, replays[get], &tried, now); got != core.StepDone {
@@ -242,9 +242,9 @@ func TestTriesAreLimitedByMaxTries(t *testing.T) {
 		var tried pick.Request
 		got := 0
 		for step := core.StepRetry; step == core.StepRetry; got++ {
-			a, refusal := pick.Begin(p, key("k"), &tried, 1, now)
-			if refusal != core.NotRefused {
-				t.Fatalf("MaxTries = %d: Begin refused with %v, want a node", setting, refusal)
+			a, obstacle := pick.Begin(p, key("k"), &tried, 1, now)
+			if obstacle != core.NoObstacle {
+				t.Fatalf("MaxTries = %d: Begin refused with %v, want a node", setting, obstacle)
 			}
 			step = pick.Finish(p, &a, &refused, replays[get], &tried, now)
 		}
@@ -411,8 +411,8 @@ func TestUnacknowledgedRequestIsRetriedOnlyIfAnotherNodeExists(t *testing.T) {
 		}
 		if got {
 			step := pick.Finish(p, &a, &unacked, replays[c.request], &tried, now)
-			if b, refusal := pick.Begin(p, k, &tried, 1, now); step != core.StepRetry || refusal != core.NotRefused || (b.Node == a.Node && b.Via == a.Via) {
-				t.Errorf("%s: Finish = %v, then Begin = node %d, refusal %v; want a retry that avoids node %d or takes another path", c.name, step, b.Node, refusal, a.Node)
+			if b, obstacle := pick.Begin(p, k, &tried, 1, now); step != core.StepRetry || obstacle != core.NoObstacle || (b.Node == a.Node && b.Via == a.Via) {
+				t.Errorf("%s: Finish = %v, then Begin = node %d, refusal %v; want a retry that avoids node %d or takes another path", c.name, step, b.Node, obstacle, a.Node)
 			}
 		}
 	}
@@ -445,9 +445,9 @@ func TestUnreachableHostsDoNotUseUpTries(t *testing.T) {
 	var tried pick.Request
 	seen := map[core.NodeRef]bool{}
 	for range 10 {
-		a, refusal := pick.Begin(p, k, &tried, 1, now)
-		if refusal != core.NotRefused || seen[a.Node] {
-			t.Fatalf("Begin after %d unreachable nodes = node %d, refusal %v; want an untried node", len(seen), a.Node, refusal)
+		a, obstacle := pick.Begin(p, k, &tried, 1, now)
+		if obstacle != core.NoObstacle || seen[a.Node] {
+			t.Fatalf("Begin after %d unreachable nodes = node %d, refusal %v; want an untried node", len(seen), a.Node, obstacle)
 		}
 		seen[a.Node] = true
 		if got, want := pick.HasAlternative(p, &a, k, true, replays[get], &tried, 1, now), len(seen) < 10; got != want {
@@ -540,8 +540,8 @@ func requests(p *core.PoolView, k *core.Key) map[string]func() {
 	ok := core.Outcome{Stage: core.StageDone, Status: 200, Sent: true, ResponseStarted: true, Nanos: 1000}
 	one := func(k *core.Key) {
 		var tried pick.Request
-		a, refusal := pick.Begin(p, k, &tried, 0x9e3779b97f4a7c15, now)
-		if refusal != core.NotRefused || pick.Finish(p, &a, &ok, core.Replay{}, &tried, now) != core.StepDone {
+		a, obstacle := pick.Begin(p, k, &tried, 0x9e3779b97f4a7c15, now)
+		if obstacle != core.NoObstacle || pick.Finish(p, &a, &ok, core.Replay{}, &tried, now) != core.StepDone {
 			panic("Begin refused, or Finish did not return StepDone")
 		}
 	}
@@ -636,7 +636,7 @@ func TestNodeThatWasTriedDirectlyIsRetriedThroughAPeer(t *testing.T) {
 		t.Fatal("HasAlternative = false, want true because a peer now reaches the first node")
 	}
 	begin(t, p, k, &tried, o[0], core.WhyRetry)
-	refused(t, p, k, &tried, core.RefusedTried)
+	refused(t, p, k, &tried, core.AllNodesTried)
 }
 
 func TestRequestTakesARelayAfterTwoUnreachableNodes(t *testing.T) {

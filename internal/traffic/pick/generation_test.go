@@ -41,7 +41,7 @@ func atFullNode(t *testing.T, size uint32) (*core.PoolView, *core.Key, []core.No
 
 func waitsFor(t *testing.T, p *core.PoolView, k *core.Key, tried *pick.Request, want core.NodeRef) {
 	t.Helper()
-	refused(t, p, k, tried, core.RefusedFull)
+	refused(t, p, k, tried, core.PoolFull)
 	if tried.Awaited != want {
 		t.Fatalf("the request waits for node %d, want %d", tried.Awaited, want)
 	}
@@ -134,11 +134,11 @@ func TestQueriesExceedTheHardLimitByABoundedNumber(t *testing.T) {
 		load(p, ref, 2)
 	}
 	for i := range 16 * len(o) {
-		if _, refusal := pick.Begin(p, nil, &pick.Request{Kind: core.Query}, uint64(i)<<40, now); refusal != core.NotRefused {
-			t.Fatalf("Begin refused query %d with %v, want a node", i, refusal)
+		if _, obstacle := pick.Begin(p, nil, &pick.Request{Kind: core.Query}, uint64(i)<<40, now); obstacle != core.NoObstacle {
+			t.Fatalf("Begin refused query %d with %v, want a node", i, obstacle)
 		}
 	}
-	refused(t, p, nil, &pick.Request{Kind: core.Query}, core.RefusedFull)
+	refused(t, p, nil, &pick.Request{Kind: core.Query}, core.PoolFull)
 }
 
 func TestOutageOfAllNodesDoesNotMoveAConversation(t *testing.T) {
@@ -147,17 +147,17 @@ func TestOutageOfAllNodesDoesNotMoveAConversation(t *testing.T) {
 	up := append([]core.NodeView(nil), p.Nodes...)
 	tried := generation(0)
 	for range o {
-		a, refusal := pick.Begin(p, k, tried, 1, now)
-		if refusal != core.NotRefused {
-			t.Fatalf("Begin refused attempt %d with %v, want a node", tried.History.NodesTried(), refusal)
+		a, obstacle := pick.Begin(p, k, tried, 1, now)
+		if obstacle != core.NoObstacle {
+			t.Fatalf("Begin refused attempt %d with %v, want a node", tried.History.NodesTried(), obstacle)
 		}
 		if step := pick.Finish(p, &a, &core.Outcome{Fault: core.FaultRefused}, core.Replay{}, tried, now); step != core.StepRetry {
 			t.Fatalf("Finish after a refused connection = %v, want StepRetry", step)
 		}
 	}
-	refused(t, p, k, tried, core.RefusedEmpty)
+	refused(t, p, k, tried, core.PoolEmpty)
 	out(p, o...)
-	refused(t, p, k, generation(time.Second), core.RefusedEmpty) // all nodes are in backoff
+	refused(t, p, k, generation(time.Second), core.PoolEmpty) // all nodes are in backoff
 
 	p.Nodes = up
 	p.Seal()
@@ -185,8 +185,8 @@ func TestTurnWaitsBehindSideRequestsButNotBehindAParallelAgent(t *testing.T) {
 			turn(t, p, k, o[0], core.WhyLeastBusy)
 			for _, kib := range c.inFlight {
 				k.Size = kib << 10
-				if _, refusal := pick.Begin(p, k, generation(0), 1, now); refusal != core.NotRefused {
-					t.Fatalf("the request of %d KiB was refused with %v", kib, refusal)
+				if _, obstacle := pick.Begin(p, k, generation(0), 1, now); obstacle != core.NoObstacle {
+					t.Fatalf("the request of %d KiB was refused with %v", kib, obstacle)
 				}
 			}
 			k.Size = c.turn << 10

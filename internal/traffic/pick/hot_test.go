@@ -18,10 +18,10 @@ func open(t testing.TB, p *core.PoolView, k *core.Key, n int) []core.Attempt {
 	rnd := rand.New(rand.NewPCG(1, 1))
 	attempts := make([]core.Attempt, n)
 	for i := range attempts {
-		var refusal core.Refusal
-		attempts[i], refusal = pick.Begin(p, k, &pick.Request{}, rnd.Uint64(), now)
-		if refusal != core.NotRefused {
-			t.Fatalf("Begin refused request %d with %v, want a node", i, refusal)
+		var obstacle core.Obstacle
+		attempts[i], obstacle = pick.Begin(p, k, &pick.Request{}, rnd.Uint64(), now)
+		if obstacle != core.NoObstacle {
+			t.Fatalf("Begin refused request %d with %v, want a node", i, obstacle)
 		}
 		pick.HeadArrived(&attempts[i], 200, 0)
 	}
@@ -222,7 +222,7 @@ func TestRefusalIsNotCountedForItsKey(t *testing.T) {
 	k := key("k")
 	p.Settings.MaxInFlight = 1
 	attempts := open(t, p, k, 2)
-	refused(t, p, k, &pick.Request{}, core.RefusedFull)
+	refused(t, p, k, &pick.Request{}, core.PoolFull)
 	pick.Release(&attempts[0])
 	pick.Release(&attempts[1])
 	if p.Live.Keys.Get(keyload.Tag(k.Hash)).Concurrent() {

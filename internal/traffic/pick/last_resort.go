@@ -16,7 +16,7 @@ import (
 
 func (s *search) lastResort() choice {
 	if s.passed.full {
-		return refuse(core.RefusedFull)
+		return noNode(core.PoolFull)
 	}
 	if c, ok := s.chooseRelayed(); ok {
 		return c
@@ -25,7 +25,7 @@ func (s *search) lastResort() choice {
 		return s.chooseInBackoff()
 	}
 	if s.pool.Settings.RefuseUnhealthy {
-		return refuse(core.RefusedEmpty)
+		return noNode(core.PoolEmpty)
 	}
 	return s.chooseUnhealthy()
 }
@@ -44,17 +44,17 @@ func (s *search) chooseRelayed() (_ choice, ok bool) {
 func (s *search) chooseInBackoff() choice {
 	switch {
 	case s.waitsOutBackoff():
-		return refuse(core.RefusedEmpty)
+		return noNode(core.PoolEmpty)
 	case s.passed.inBackoff != core.NoNode:
-		return choice{node: s.passed.inBackoff, why: core.WhyPanic}
+		return choice{node: s.passed.inBackoff, why: core.WhyLastResort}
 	case s.passed.fullInBackoff:
-		return refuse(core.RefusedFull)
+		return noNode(core.PoolFull)
 	}
-	return refuse(core.RefusedTried)
+	return noNode(core.AllNodesTried)
 }
 
 func (s *search) chooseUnhealthy() choice {
-	refusal := core.RefusedEmpty
+	obstacle := core.PoolEmpty
 	firstDead := core.NoNode
 	w := s.pool.Table.Walk(s.hash)
 	for ref, _ := w.Next(); ref != core.NoNode; ref, _ = w.Next() {
@@ -62,21 +62,21 @@ func (s *search) chooseUnhealthy() choice {
 		case !n.LastResort, n.StaysDown && s.pool.Kind == core.SessionPool:
 		case s.waitsOutBackoff() && (tried || n.InBackoff(s.now)):
 		case tried:
-			if refusal == core.RefusedEmpty {
-				refusal = core.RefusedTried
+			if obstacle == core.PoolEmpty {
+				obstacle = core.AllNodesTried
 			}
 		case s.full(ref):
-			refusal = core.RefusedFull
+			obstacle = core.PoolFull
 		case !n.StaysDown:
-			return choice{node: ref, why: core.WhyPanic}
+			return choice{node: ref, why: core.WhyLastResort}
 		case firstDead == core.NoNode:
 			firstDead = ref
 		}
 	}
-	if firstDead != core.NoNode && refusal != core.RefusedFull {
-		return choice{node: firstDead, why: core.WhyPanic}
+	if firstDead != core.NoNode && obstacle != core.PoolFull {
+		return choice{node: firstDead, why: core.WhyLastResort}
 	}
-	return refuse(refusal)
+	return noNode(obstacle)
 }
 
 // waitsOutBackoff reports whether the request waits for a backoff to end, rather than try the node anyway. A

@@ -28,7 +28,7 @@ func (s *search) chooseWithoutKey() choice {
 		return choice{node: ref, why: core.WhyBalance}
 	}
 	c := s.chooseInOrder()
-	if c.why != core.WhyPanic {
+	if c.why != core.WhyLastResort {
 		c.why = core.WhyBalance
 		c.spilled = false
 	}

@@ -62,7 +62,7 @@ func (s *search) chooseHotInSet(set NodeSet, homes int) (_ choice, ok bool) {
 func (s *search) chooseInSet(set NodeSet) (_ choice, ok bool) {
 	var least leastLoaded
 	paced := core.NoNode
-	refusal := core.RefusedTried
+	obstacle := core.AllNodesTried
 	homeAtLimit := false
 	for i := 0; ; i++ {
 		ref, isHome := set.next()
@@ -74,7 +74,7 @@ func (s *search) chooseInSet(set NodeSet) (_ choice, ok bool) {
 		switch {
 		case s.wasTried(ref):
 		case s.full(ref):
-			refusal = core.RefusedFull
+			obstacle = core.PoolFull
 			homeAtLimit = homeAtLimit || isHome
 		case s.node(ref).Pauses(s.now):
 			paced = ref
@@ -92,10 +92,10 @@ func (s *search) chooseInSet(set NodeSet) (_ choice, ok bool) {
 	switch {
 	case least.found:
 		return least.choice, true
-	case paced != core.NoNode && refusal != core.RefusedFull:
+	case paced != core.NoNode && obstacle != core.PoolFull:
 		return choice{node: paced, why: s.whyLeast(&set)}, true
 	}
-	return refuse(refusal), ok
+	return noNode(obstacle), ok
 }
 
 // whyLeast returns the reason for choosing a node of a set that does not welcome the key.

@@ -91,12 +91,12 @@ func TestKeyWaitsAtTheHardLimitOfItsNodes(t *testing.T) {
 	p, k, o := limitedPool(t, 3)
 	p.Settings.MaxInFlight = 1
 	attempts := open(t, p, k, 3)
-	refused(t, p, k, &pick.Request{}, core.RefusedFull)
+	refused(t, p, k, &pick.Request{}, core.PoolFull)
 	if !pick.IsHeldBack(p, k.Hash, now) {
 		t.Error("IsHeldBack() = false at the hard limit, want true")
 	}
-	if _, refusal := pick.Begin(p, nil, &pick.Request{}, 1, now); refusal != core.NotRefused {
-		t.Errorf("a request without a key was refused with %v, want a node", refusal)
+	if _, obstacle := pick.Begin(p, nil, &pick.Request{}, 1, now); obstacle != core.NoObstacle {
+		t.Errorf("a request without a key was refused with %v, want a node", obstacle)
 	}
 	wantNodes(t, "at the hard limit", attempts, o[:3]...)
 }
@@ -105,7 +105,7 @@ func TestPinReplacesMaxNodes(t *testing.T) {
 	p, k, o := limitedPool(t, 3, core.PinIntent{Key: "k", Homes: 10})
 	p.Settings.MaxInFlight = 2
 	attempts := open(t, p, k, 20)
-	refused(t, p, k, &pick.Request{}, core.RefusedFull)
+	refused(t, p, k, &pick.Request{}, core.PoolFull)
 	wantNodes(t, "with a pin for ten", attempts, o[:10]...)
 
 	p, k, o = limitedPool(t, 3, core.PinIntent{Key: "k", Nodes: []core.NodeID{"n001", "n002"}})
@@ -130,9 +130,9 @@ func TestRetriesStayWithinMaxNodes(t *testing.T) {
 		var r pick.Request
 		var got []int
 		for step := core.StepRetry; step == core.StepRetry; {
-			a, refusal := pick.Begin(p, k, &r, 1, now)
-			if refusal != core.NotRefused {
-				t.Fatalf("%s: the attempt after %v was refused with %v", name, got, refusal)
+			a, obstacle := pick.Begin(p, k, &r, 1, now)
+			if obstacle != core.NoObstacle {
+				t.Fatalf("%s: the attempt after %v was refused with %v", name, got, obstacle)
 			}
 			got = append(got, slices.Index(o, a.Node))
 			step = pick.Finish(p, &a, &c.outcome, replay, &r, now)
@@ -146,7 +146,7 @@ func TestRetriesStayWithinMaxNodes(t *testing.T) {
 func TestKeyTriesUnhealthyNodesIfNoneIsInService(t *testing.T) {
 	p, k, o := limitedPool(t, 3)
 	out(p, o...)
-	begin(t, p, k, &pick.Request{}, o[0], core.WhyPanic)
+	begin(t, p, k, &pick.Request{}, o[0], core.WhyLastResort)
 }
 
 func TestChoiceWithinMaxNodesDoesNotAllocate(t *testing.T) {

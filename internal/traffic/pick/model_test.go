@@ -15,7 +15,7 @@ import (
 
 // model is a simple, slow implementation of Begin for requests with a key, written from its documentation.
 // earlier lists the nodes of the earlier attempts, and via is the path of the last one.
-func model(p *core.PoolView, k *core.Key, earlier []core.NodeRef, via *core.RelayPath) (core.NodeRef, core.Why, core.Refusal) {
+func model(p *core.PoolView, k *core.Key, earlier []core.NodeRef, via *core.RelayPath) (core.NodeRef, core.Why, core.Obstacle) {
 	w := p.Table.Walk(p.Table.Hash.Sum(k.Bytes))
 	var all, homes []core.NodeRef
 	for ref, home := w.Next(); ref != core.NoNode; ref, home = w.Next() {
@@ -46,31 +46,31 @@ func model(p *core.PoolView, k *core.Key, earlier []core.NodeRef, via *core.Rela
 		why := core.WhySuccessor
 		if len(owners) == 0 {
 			owners = open
-			why = core.WhyPanic
+			why = core.WhyLastResort
 		} else if slices.Contains(homes, owners[0]) {
 			why = core.WhyNextHome
 			if owners[0] == homes[0] {
 				why = core.WhyHome
 			}
 		}
-		if len(earlier) > 0 && why != core.WhyPanic {
+		if len(earlier) > 0 && why != core.WhyLastResort {
 			why = core.WhyRetry
 		}
 		if len(owners) == 0 {
-			return core.NoNode, 0, core.RefusedEmpty
+			return core.NoNode, 0, core.PoolEmpty
 		}
 		n := &p.Nodes[owners[0]]
 		again := tried(owners[0]) && via == n.Via // over the same path
 		inBackoff := n.Via == nil && n.Live.BackoffUntil.Load() > now
 		switch {
 		case (again || inBackoff) && p.Table.Policy.HoldFor > 0 && !p.Liveness.IsDead(owners[0]):
-			return core.NoNode, 0, core.RefusedUndecided
+			return core.NoNode, 0, core.OwnerUndecided
 		case again:
-			return core.NoNode, 0, core.RefusedOwner
+			return core.NoNode, 0, core.OwnerUnreachable
 		case hard(owners[0], p.Table.Roster[owners[0]].Weight):
-			return core.NoNode, 0, core.RefusedFull
+			return core.NoNode, 0, core.PoolFull
 		}
-		return owners[0], why, core.NotRefused
+		return owners[0], why, core.NoObstacle
 	}
 
 	taking := keep(all, func(r core.NodeRef) bool { return p.Nodes[r].EffectiveWeight > 0 && !p.Liveness.IsDead(r) })
@@ -94,24 +94,24 @@ func model(p *core.PoolView, k *core.Key, earlier []core.NodeRef, via *core.Rela
 	})
 	if len(relays) > 0 && (panics || len(fresh) == 0) {
 		if len(earlier) > 0 {
-			return relays[0], core.WhyRetry, core.NotRefused
+			return relays[0], core.WhyRetry, core.NoObstacle
 		}
-		return relays[0], core.WhySuccessor, core.NotRefused
+		return relays[0], core.WhySuccessor, core.NoObstacle
 	}
 	switch {
 	case len(room) == 0 && len(fresh) > 0:
-		return core.NoNode, 0, core.RefusedFull
+		return core.NoNode, 0, core.PoolFull
 	case len(room) == 0 && len(inBackoff) > 0:
 		if inBackoff = keep(inBackoff, func(r core.NodeRef) bool { return !hard(r, p.Table.Roster[r].Weight) }); len(inBackoff) == 0 {
-			return core.NoNode, 0, core.RefusedFull
+			return core.NoNode, 0, core.PoolFull
 		}
-		return inBackoff[0], core.WhyPanic, core.NotRefused
+		return inBackoff[0], core.WhyLastResort, core.NoObstacle
 	case len(room) == 0 && len(taking) > 0:
-		return core.NoNode, 0, core.RefusedTried
+		return core.NoNode, 0, core.AllNodesTried
 	case len(room) == 0:
-		return core.NoNode, 0, core.RefusedEmpty
+		return core.NoNode, 0, core.PoolEmpty
 	case panics:
-		return room[0], core.WhyPanic, core.NotRefused
+		return room[0], core.WhyLastResort, core.NoObstacle
 	}
 
 	a := float64(p.Live.InFlight.Load()+1) / (float64(p.EffectiveWeight) / 1000)
@@ -165,7 +165,7 @@ func model(p *core.PoolView, k *core.Key, earlier []core.NodeRef, via *core.Rela
 	if len(earlier) > 0 {
 		why = core.WhyRetry
 	}
-	return ref, why, core.NotRefused
+	return ref, why, core.NoObstacle
 }
 
 func TestBeginAgreesWithModel(t *testing.T) {
@@ -229,13 +229,13 @@ func TestBeginAgreesWithModel(t *testing.T) {
 				earlier[i] = core.NodeRef(rnd.IntN(len(p.Nodes)))
 				tried.History.Add(earlier[i], via)
 			}
-			node, why, refusal := model(p, k, earlier, via)
+			node, why, obstacle := model(p, k, earlier, via)
 			a, got := pick.Begin(p, k, &tried, rnd.Uint64(), now)
-			if got != refusal || (got == core.NotRefused && (a.Node != node || a.Why != why)) {
-				t.Fatalf("seed %d, key %d: Begin = node %d, %v, refusal %v; want node %d, %v, refusal %v as in the model", seed, i, a.Node, a.Why, got, node, why, refusal)
+			if got != obstacle || (got == core.NoObstacle && (a.Node != node || a.Why != why)) {
+				t.Fatalf("seed %d, key %d: Begin = node %d, %v, refusal %v; want node %d, %v, refusal %v as in the model", seed, i, a.Node, a.Why, got, node, why, obstacle)
 			}
 			seen[a.Why.String()+" "+got.String()]++
-			if got == core.NotRefused && rnd.IntN(3) > 0 {
+			if got == core.NoObstacle && rnd.IntN(3) > 0 {
 				pick.Release(&a)
 			}
 		}

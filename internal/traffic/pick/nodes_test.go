@@ -214,13 +214,13 @@ func TestFreeSlotBelongsToAQueuedRequest(t *testing.T) {
 	for name, c := range map[string]struct {
 		tried pick.Request
 		keeps core.Keeps
-		want  core.Refusal
+		want  core.Obstacle
 	}{
-		"new":                              {pick.Request{}, core.KeepsSessions, core.RefusedFull},
-		"queued":                           {pick.Request{QueuedAt: now - 1}, core.KeepsSessions, core.NotRefused},
-		"queued, but the slot is promised": {pick.Request{QueuedAt: now - 1}, core.KeepsCache, core.RefusedFull},
-		"retry":                            {rested(), core.KeepsCache, core.NotRefused},
-		"query":                            {pick.Request{Kind: core.Query}, core.KeepsCache, core.NotRefused},
+		"new":                              {pick.Request{}, core.KeepsSessions, core.PoolFull},
+		"queued":                           {pick.Request{QueuedAt: now - 1}, core.KeepsSessions, core.NoObstacle},
+		"queued, but the slot is promised": {pick.Request{QueuedAt: now - 1}, core.KeepsCache, core.PoolFull},
+		"retry":                            {rested(), core.KeepsCache, core.NoObstacle},
+		"query":                            {pick.Request{Kind: core.Query}, core.KeepsCache, core.NoObstacle},
 	} {
 		p := pool(t, shared, 1)
 		p.Settings.Keeps = c.keeps
@@ -256,16 +256,16 @@ func TestOwnerIsNotChosenInAMinorityOrWithoutHealth(t *testing.T) {
 	p := pool(t, owned, 1)
 	k := key("room")
 	p.Minority = true
-	refused(t, p, k, &pick.Request{}, core.RefusedOwner)
+	refused(t, p, k, &pick.Request{}, core.OwnerUnreachable)
 	p.AwaitsMajority = true
-	refused(t, p, k, &pick.Request{}, core.RefusedUndecided)
+	refused(t, p, k, &pick.Request{}, core.OwnerUndecided)
 	p.Minority = false
 	p.Settings.RefuseUnhealthy = true
 	turn(t, p, k, 0, core.WhyHome)
 	p.Nodes[0].Unannounced = true
-	refused(t, p, k, &pick.Request{}, core.RefusedOwner)
+	refused(t, p, k, &pick.Request{}, core.OwnerUnreachable)
 	kill(p, 0)
-	refused(t, p, k, &pick.Request{}, core.RefusedEmpty)
+	refused(t, p, k, &pick.Request{}, core.PoolEmpty)
 }
 
 func TestOwnerInBackoffIsUndecidedUnlessRelayed(t *testing.T) {
@@ -276,7 +276,7 @@ func TestOwnerInBackoffIsUndecidedUnlessRelayed(t *testing.T) {
 	load(p, owner, 1)
 	waitsFor(t, p, k, &pick.Request{}, owner)
 	setState(p, owner, "in backoff")
-	refused(t, p, k, &pick.Request{}, core.RefusedUndecided)
+	refused(t, p, k, &pick.Request{}, core.OwnerUndecided)
 	setState(p, owner, "relayed")
 	waitsFor(t, p, k, &pick.Request{}, owner)
 }
@@ -286,13 +286,13 @@ func TestLastResortSkipsNodesThatWereTakenAway(t *testing.T) {
 		for _, path := range []string{"ejected", "relayed"} {
 			p := pool(t, shared, 1)
 			setState(p, 0, state, path)
-			refused(t, p, key("k"), &pick.Request{}, core.RefusedEmpty)
+			refused(t, p, key("k"), &pick.Request{}, core.PoolEmpty)
 		}
 	}
 	p := pool(t, shared, 1)
 	setState(p, 0, "ejected")
 	p.Settings.RefuseUnhealthy = true
-	refused(t, p, key("k"), &pick.Request{}, core.RefusedEmpty)
+	refused(t, p, key("k"), &pick.Request{}, core.PoolEmpty)
 }
 
 func TestPinnedOrUnspreadKeyHasNoSpread(t *testing.T) {

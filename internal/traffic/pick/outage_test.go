@@ -14,7 +14,7 @@ func TestLoadingNodeGetsABackoff(t *testing.T) {
 		p.Settings.RetryOn503 = core.RetryIdempotent
 		kill(p, o...)
 		r := generation(0)
-		a := begin(t, p, k, r, o[0], core.WhyPanic)
+		a := begin(t, p, k, r, o[0], core.WhyLastResort)
 		step := pick.Finish(p, &a, &core.Outcome{Stage: core.StageHead, Status: status}, replays[post], r, now)
 		if inBackoff := p.Nodes[o[0]].InBackoff(now); (step == core.StepRetry) != loading || inBackoff != loading {
 			t.Errorf("status %d: step %v, in backoff %t; want a retry and a backoff: %t", status, step, inBackoff, loading)
@@ -34,16 +34,16 @@ func TestGenerationRestsUntilABackoffEnds(t *testing.T) {
 		}
 		for range o {
 			a, _ := pick.Begin(p, k, tried, 1, now)
-			if step := pick.Finish(p, &a, &core.Outcome{Stage: core.StageConnect, Fault: core.FaultRefused}, replays[post], tried, now); step != core.StepRetry || !tried.History.IsOutage(p, core.RefusedTried) {
-				t.Fatalf("nodes %s: step %v and IsOutage = %t after a refused connection, want a retry and true", state, step, tried.History.IsOutage(p, core.RefusedTried))
+			if step := pick.Finish(p, &a, &core.Outcome{Stage: core.StageConnect, Fault: core.FaultRefused}, replays[post], tried, now); step != core.StepRetry || !tried.History.IsOutage(p, core.AllNodesTried) {
+				t.Fatalf("nodes %s: step %v and IsOutage = %t after a refused connection, want a retry and true", state, step, tried.History.IsOutage(p, core.AllNodesTried))
 			}
 		}
-		refused(t, p, k, tried, core.RefusedEmpty)
+		refused(t, p, k, tried, core.PoolEmpty)
 		if pause := tried.History.Rest(); pause <= 0 {
 			t.Errorf("nodes %s: Rest = %v, want a pause", state, pause)
 		}
-		refused(t, p, k, tried, core.RefusedEmpty)
-		if _, got := pick.Begin(p, k, tried, 1, mono.Time(now+int64(pick.Backoff))); got != core.NotRefused {
+		refused(t, p, k, tried, core.PoolEmpty)
+		if _, got := pick.Begin(p, k, tried, 1, mono.Time(now+int64(pick.Backoff))); got != core.NoObstacle {
 			t.Errorf("nodes %s: refusal after the backoff = %v, want a node", state, got)
 		}
 	}

@@ -80,9 +80,9 @@ func order(p *core.PoolView, k *core.Key) (refs []core.NodeRef) {
 func begin(t *testing.T, p *core.PoolView, k *core.Key, tried *pick.Request, node core.NodeRef, why core.Why) core.Attempt {
 	t.Helper()
 	p.Seal()
-	a, refusal := pick.Begin(p, k, tried, 1, now)
-	if refusal != core.NotRefused {
-		t.Fatalf("Begin refused with %v, want node %d (%v)", refusal, node, why)
+	a, obstacle := pick.Begin(p, k, tried, 1, now)
+	if obstacle != core.NoObstacle {
+		t.Fatalf("Begin refused with %v, want node %d (%v)", obstacle, node, why)
 	}
 	if a.Node != node || a.Why != why {
 		t.Fatalf("Begin chose node %d (%v), want node %d (%v)", a.Node, a.Why, node, why)
@@ -90,12 +90,12 @@ func begin(t *testing.T, p *core.PoolView, k *core.Key, tried *pick.Request, nod
 	return a
 }
 
-func refused(t *testing.T, p *core.PoolView, k *core.Key, tried *pick.Request, want core.Refusal) {
+func refused(t *testing.T, p *core.PoolView, k *core.Key, tried *pick.Request, want core.Obstacle) {
 	t.Helper()
 	p.Seal()
 	before := p.Live.InFlight.Load()
-	if a, refusal := pick.Begin(p, k, tried, 1, now); refusal != want {
-		t.Fatalf("Begin = node %d, refusal %v; want refusal %v", a.Node, refusal, want)
+	if a, obstacle := pick.Begin(p, k, tried, 1, now); obstacle != want {
+		t.Fatalf("Begin = node %d, refusal %v; want refusal %v", a.Node, obstacle, want)
 	}
 	if p.Live.InFlight.Load() != before {
 		t.Fatalf("the pool's InFlight = %d after a refusal, want it unchanged at %d", p.Live.InFlight.Load(), before)
@@ -311,8 +311,8 @@ func TestNodeInBackoffIsSkipped(t *testing.T) {
 	for i := range p.Nodes { // if all nodes are in backoff, they are tried anyway
 		p.Nodes[i].Live.BackoffUntil.Store(now + 1)
 	}
-	begin(t, p, k, &pick.Request{}, o[0], core.WhyPanic)
-	if got := p.Live.Panics.Load(); got != 1 {
+	begin(t, p, k, &pick.Request{}, o[0], core.WhyLastResort)
+	if got := p.Live.LastResorts.Load(); got != 1 {
 		t.Errorf("Panics = %d, want 1", got)
 	}
 }
@@ -335,16 +335,16 @@ func TestPanicModeTriesUnhealthyNodes(t *testing.T) {
 		p.Table = &closed
 		var tried pick.Request
 		for i := range 4 {
-			begin(t, p, k, &tried, o[i+1], core.WhyPanic)
+			begin(t, p, k, &tried, o[i+1], core.WhyLastResort)
 		}
-		if got := p.Live.Panics.Load(); got != 4 {
+		if got := p.Live.LastResorts.Load(); got != 4 {
 			t.Errorf("Panics = %d, want 4", got)
 		}
-		begin(t, p, nil, &pick.Request{}, firstOpen(p, 1), core.WhyPanic) // without a key, too
+		begin(t, p, nil, &pick.Request{}, firstOpen(p, 1), core.WhyLastResort) // without a key, too
 		for i := range closed.Roster {
 			closed.Roster[i].Closed = true
 		}
-		refused(t, p, k, &pick.Request{}, core.RefusedEmpty)
+		refused(t, p, k, &pick.Request{}, core.PoolEmpty)
 	}
 }
 
@@ -372,15 +372,15 @@ func TestTriedNodesAreNotTriedAgain(t *testing.T) {
 			t.Errorf("Attempt.Try = %d, want %d", a.Try, i)
 		}
 	}
-	refused(t, p, k, &tried, core.RefusedTried)
-	refused(t, p, nil, &tried, core.RefusedTried)
+	refused(t, p, k, &tried, core.AllNodesTried)
+	refused(t, p, nil, &tried, core.AllNodesTried)
 }
 
 func TestEmptyPoolRefuses(t *testing.T) {
 	for _, policy := range []core.Policy{shared, {Homes: 1, Owner: core.Available}} {
 		p := pool(t, policy)
-		refused(t, p, key("k"), &pick.Request{}, core.RefusedEmpty)
-		refused(t, p, nil, &pick.Request{}, core.RefusedEmpty)
+		refused(t, p, key("k"), &pick.Request{}, core.PoolEmpty)
+		refused(t, p, nil, &pick.Request{}, core.PoolEmpty)
 	}
 }
 
@@ -392,9 +392,9 @@ func TestHardLimitHoldsAndIsScaledByWeight(t *testing.T) {
 		var attempts []core.Attempt
 		rnd := rand.New(rand.NewPCG(1, 2))
 		for range 2 + 4 + 6 {
-			a, refusal := pick.Begin(p, k, &pick.Request{}, rnd.Uint64(), now)
-			if refusal != core.NotRefused {
-				t.Fatalf("%s: Begin refused with %v after %d attempts, want room for 12", name, refusal, len(attempts))
+			a, obstacle := pick.Begin(p, k, &pick.Request{}, rnd.Uint64(), now)
+			if obstacle != core.NoObstacle {
+				t.Fatalf("%s: Begin refused with %v after %d attempts, want room for 12", name, obstacle, len(attempts))
 			}
 			attempts = append(attempts, a)
 		}
@@ -403,7 +403,7 @@ func TestHardLimitHoldsAndIsScaledByWeight(t *testing.T) {
 				t.Errorf("%s: node %d has %d in flight, want %d", name, i, got, want)
 			}
 		}
-		refused(t, p, k, &pick.Request{}, core.RefusedFull)
+		refused(t, p, k, &pick.Request{}, core.PoolFull)
 		p.Live.Waiting.Add(1)
 		pick.Release(&attempts[0])
 		if a, _ := pick.Begin(p, k, &pick.Request{}, 1, now); a.Node != attempts[0].Node {
@@ -420,7 +420,7 @@ func TestPanicModeTriesADeadMachineLast(t *testing.T) {
 	p.Nodes[o[0]].StaysDown = true
 	var tried pick.Request
 	for _, want := range []core.NodeRef{o[1], o[2], o[0]} {
-		begin(t, p, k, &tried, want, core.WhyPanic)
+		begin(t, p, k, &tried, want, core.WhyLastResort)
 	}
 }
 
@@ -430,9 +430,9 @@ func TestHardLimitHoldsInPanicMode(t *testing.T) {
 	p.Settings.MaxInFlight = 1
 	o := order(p, k)
 	kill(p, o...)
-	begin(t, p, k, &pick.Request{}, o[0], core.WhyPanic)
-	begin(t, p, k, &pick.Request{}, o[1], core.WhyPanic)
-	refused(t, p, k, &pick.Request{}, core.RefusedFull)
+	begin(t, p, k, &pick.Request{}, o[0], core.WhyLastResort)
+	begin(t, p, k, &pick.Request{}, o[1], core.WhyLastResort)
+	refused(t, p, k, &pick.Request{}, core.PoolFull)
 }
 
 func TestHardLimitHoldsForNodesInBackoff(t *testing.T) {
@@ -443,9 +443,9 @@ func TestHardLimitHoldsForNodesInBackoff(t *testing.T) {
 	for _, ref := range o {
 		p.Nodes[ref].Live.BackoffUntil.Store(now + 1)
 	}
-	begin(t, p, k, &pick.Request{}, o[0], core.WhyPanic)
-	begin(t, p, k, &pick.Request{}, o[1], core.WhyPanic)
-	refused(t, p, k, &pick.Request{}, core.RefusedFull)
+	begin(t, p, k, &pick.Request{}, o[0], core.WhyLastResort)
+	begin(t, p, k, &pick.Request{}, o[1], core.WhyLastResort)
+	refused(t, p, k, &pick.Request{}, core.PoolFull)
 }
 
 // All threads compete for the only slot of a node, as the loops do when a request ends while others
@@ -461,8 +461,8 @@ func TestHardLimitHoldsAcrossThreads(t *testing.T) {
 				k := key("k")
 				for range sized(2000, 50_000) {
 					var tried pick.Request
-					a, refusal := pick.Begin(p, k, &tried, 1, now)
-					if refusal != core.NotRefused {
+					a, obstacle := pick.Begin(p, k, &tried, 1, now)
+					if obstacle != core.NoObstacle {
 						continue
 					}
 					if running.Add(1) > 1 {
@@ -494,16 +494,16 @@ func TestExclusiveKeysGoOnlyToTheirOwner(t *testing.T) {
 	out(p, o[0]) // and when only this balancer has ejected it
 	var tried pick.Request
 	begin(t, p, k, &tried, o[0], core.WhyHome)
-	refused(t, p, k, &tried, core.RefusedOwner)
+	refused(t, p, k, &tried, core.OwnerUnreachable)
 
 	p.Liveness.Dead[0] |= 1 << o[0] // the key moves once the balancers agree that the owner is dead
 	begin(t, p, k, &pick.Request{}, o[1], core.WhySuccessor)
 	p.Settings.MaxInFlight = 1
-	refused(t, p, k, &pick.Request{}, core.RefusedFull)
+	refused(t, p, k, &pick.Request{}, core.PoolFull)
 	p.Settings.MaxInFlight = 0
 
 	kill(p, o[1:]...)
-	begin(t, p, k, &pick.Request{}, o[0], core.WhyPanic)
+	begin(t, p, k, &pick.Request{}, o[0], core.WhyLastResort)
 }
 
 func TestDrainingOwnerHandsOver(t *testing.T) {
@@ -627,8 +627,8 @@ func TestInFlightCountersReturnToZero(t *testing.T) {
 				var tried pick.Request
 				for step := core.StepRetry; step == core.StepRetry; {
 					at := mono.Time(now + int64(i)*1e9)
-					a, refusal := pick.Begin(p, k, &tried, rnd.Uint64(), at)
-					if refusal != core.NotRefused {
+					a, obstacle := pick.Begin(p, k, &tried, rnd.Uint64(), at)
+					if obstacle != core.NoObstacle {
 						break
 					}
 					if got := a.Live.InFlight.Load(); got > hard*int64(p.Nodes[a.Node].EffectiveWeight)/core.WeightOne {
@@ -661,7 +661,7 @@ func TestOwnerWithoutAnAddressIsAwaited(t *testing.T) {
 	owner := order(p, k)[0]
 	p.Nodes[owner].Addr = ""
 	var tried pick.Request
-	refused(t, p, k, &tried, core.RefusedUndecided)
+	refused(t, p, k, &tried, core.OwnerUndecided)
 	p.Nodes[owner].Addr = "10.0.0.1:80"
 	begin(t, p, k, &tried, owner, core.WhyHome)
 }

@@ -21,8 +21,8 @@ func TestMissingPortIsNotCountedAgainstItsNode(t *testing.T) {
 		a.Port = c.port
 		a.Addr = c.addr
 		pick.Finish(p, &a, &core.Outcome{Stage: core.StageConnect, Fault: core.FaultResolve}, replays[get], &tried, now)
-		if got := a.Live.ConnectFail.Load(); got != c.want || tried.History.IsOutage(p, core.RefusedTried) != (c.addr != "") {
-			t.Errorf("%+v: %d failed connects, and IsOutage = %t; want an outage only with an address", c, got, tried.History.IsOutage(p, core.RefusedTried))
+		if got := a.Live.ConnectFail.Load(); got != c.want || tried.History.IsOutage(p, core.AllNodesTried) != (c.addr != "") {
+			t.Errorf("%+v: %d failed connects, and IsOutage = %t; want an outage only with an address", c, got, tried.History.IsOutage(p, core.AllNodesTried))
 		}
 	}
 }
@@ -82,7 +82,7 @@ func TestWhichResponsesCostAConversationItsNode(t *testing.T) {
 		{why: core.WhyRemembered, status: 429, loses: true},
 		{why: core.WhyRemembered, status: 404},
 		{why: core.WhyHot, status: 404},
-		{why: core.WhyPanic, status: 404},
+		{why: core.WhyLastResort, status: 404},
 		{why: core.WhyRemembered, status: 429, kind: core.Query},
 		{why: core.WhyRemembered, status: 429, moved: true},
 	} {

@@ -15,9 +15,9 @@ import (
 func respond(t *testing.T, p *core.PoolView, k *core.Key, rnd uint64, at mono.Time, statusOf func(core.NodeRef) uint16) core.NodeRef {
 	t.Helper()
 	var tried pick.Request
-	a, refusal := pick.Begin(p, k, &tried, rnd, at)
-	if refusal != core.NotRefused {
-		t.Fatalf("Begin refused with %v, want a node", refusal)
+	a, obstacle := pick.Begin(p, k, &tried, rnd, at)
+	if obstacle != core.NoObstacle {
+		t.Fatalf("Begin refused with %v, want a node", obstacle)
 	}
 	status := statusOf(a.Node)
 	busy := status == 503

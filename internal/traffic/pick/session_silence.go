@@ -26,7 +26,7 @@ const (
 // chooseOwnNode chooses the node that has the session, or makes the request wait for it.
 func (s *search) chooseOwnNode(ref core.NodeRef, why core.Why) choice {
 	if own := s.request.own; own == foundSilent || (own == awaitsSilent && s.node(ref).InBackoff(s.now)) {
-		return refuse(core.RefusedUndecided)
+		return noNode(core.OwnerUndecided)
 	}
 	c := s.chooseOrWait(ref, why)
 	c.ownNode = true

@@ -24,9 +24,9 @@ func TestRequestWaitsForTheSilentNodeOfItsSession(t *testing.T) {
 			if step := pick.Finish(p, &a, &core.Outcome{Stage: core.StageConnect, Fault: fault}, replay, r, now); step != core.StepRetry {
 				t.Fatalf("%v: Finish() = %v, want a retry", fault, step)
 			}
-			refused(t, p, k, r, core.RefusedUndecided)
+			refused(t, p, k, r, core.OwnerUndecided)
 			a.Live.BackoffUntil.Store(now + 1)
-			refused(t, p, k, r, core.RefusedUndecided)
+			refused(t, p, k, r, core.OwnerUndecided)
 			a.Live.BackoffUntil.Store(0)
 		}
 		a := begin(t, p, k, r, own, core.WhyCookie)
@@ -105,16 +105,16 @@ func TestSessionWaitsForItsOwnNodeInAnOutage(t *testing.T) {
 			p.Seal()
 			k := cookieOf(p, own, 1)
 			r := &pick.Request{}
-			a := begin(t, p, k, r, own, core.WhyPanic)
+			a := begin(t, p, k, r, own, core.WhyLastResort)
 			pick.Finish(p, &a, &core.Outcome{Stage: core.StageConnect, Fault: core.FaultRefused}, replays[post], r, now)
 			if c.waited > 0 {
 				r.QueuedAt = now - mono.Time(c.waited)
 			}
 			p.Live.Waiting.Store(c.queued)
 			if c.waits {
-				refused(t, p, k, r, core.RefusedEmpty)
+				refused(t, p, k, r, core.PoolEmpty)
 			} else {
-				begin(t, p, k, r, other, core.WhyPanic)
+				begin(t, p, k, r, other, core.WhyLastResort)
 			}
 		})
 	}

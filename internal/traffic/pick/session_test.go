@@ -41,9 +41,9 @@ func cookieOf(p *core.PoolView, node core.NodeRef, rnd uint64) *core.Key {
 
 // visit runs a request that ends at once, and returns its node.
 func visit(t testing.TB, p *core.PoolView, k *core.Key, rnd uint64, at mono.Time) core.NodeRef {
-	a, refusal := pick.Begin(p, k, &pick.Request{}, rnd, at)
-	if refusal != core.NotRefused {
-		t.Errorf("Begin refused with %v, want a node", refusal)
+	a, obstacle := pick.Begin(p, k, &pick.Request{}, rnd, at)
+	if obstacle != core.NoObstacle {
+		t.Errorf("Begin refused with %v, want a node", obstacle)
 		return core.NoNode
 	}
 	pick.Release(&a)

@@ -101,9 +101,9 @@ func TestPacedNodeGetsOneRequestOfABatch(t *testing.T) {
 			at := mono.Time(now).Add(time.Duration(batch) * 50 * time.Millisecond)
 			got := 0
 			for i := range uint64(100) {
-				a, refusal := pick.Begin(p, keyOf(i), &pick.Request{}, i*0x9e3779b97f4a7c15, at)
-				if refusal != core.NotRefused {
-					t.Fatalf("%s: Begin() refuses with %v", name, refusal)
+				a, obstacle := pick.Begin(p, keyOf(i), &pick.Request{}, i*0x9e3779b97f4a7c15, at)
+				if obstacle != core.NoObstacle {
+					t.Fatalf("%s: Begin() refuses with %v", name, obstacle)
 				}
 				if a.Node == 0 {
 					got++
@@ -147,7 +147,7 @@ func TestPacedNodeKeepsItsSessionsAndGetsNewOnes(t *testing.T) {
 // hang begins n attempts that get no response.
 func hang(p *core.PoolView, k *core.Key, n int) (attempts []core.Attempt) {
 	for i := range uint64(n) {
-		if a, refusal := pick.Begin(p, k, &pick.Request{}, i*0x9e3779b97f4a7c15, now); refusal == core.NotRefused {
+		if a, obstacle := pick.Begin(p, k, &pick.Request{}, i*0x9e3779b97f4a7c15, now); obstacle == core.NoObstacle {
 			attempts = append(attempts, a)
 		}
 	}

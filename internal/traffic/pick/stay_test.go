@@ -89,29 +89,29 @@ func TestSessionKeepsItsNodeWhenAllNodesSeemToHaveFailed(t *testing.T) {
 	pick.Bind(p, k.Hash, o[2], now)
 	kill(p, o...)
 	var tried pick.Request
-	begin(t, p, k, &tried, o[2], core.WhyPanic)
-	begin(t, p, k, &tried, o[0], core.WhyPanic)
+	begin(t, p, k, &tried, o[2], core.WhyLastResort)
+	begin(t, p, k, &tried, o[0], core.WhyLastResort)
 	p.Settings.RefuseUnhealthy = true
 	setState(p, o[2], "in grace")
-	refused(t, p, k, &pick.Request{}, core.RefusedEmpty)
+	refused(t, p, k, &pick.Request{}, core.PoolEmpty)
 	p.Settings.RefuseUnhealthy = false
 	turn(t, p, k, o[2], core.WhyRemembered)
 	setState(p, o[2], "down")
-	turn(t, p, k, o[0], core.WhyPanic)
+	turn(t, p, k, o[0], core.WhyLastResort)
 }
 
 func TestSessionWaitsForNewsOfAnUnknownNodeOrKey(t *testing.T) {
 	for _, c := range []struct {
 		state         string
 		cookie, await bool
-		want          core.Refusal
+		want          core.Obstacle
 	}{
-		{"no address", true, true, core.RefusedUnknownNode},
-		{"no address", false, true, core.RefusedUnknownNode},
-		{"no address", true, false, core.NotRefused},
-		{"no address", false, false, core.NotRefused},
-		{"up", true, true, core.NotRefused},
-		{"up", false, true, core.NotRefused},
+		{"no address", true, true, core.NodeUnknown},
+		{"no address", false, true, core.NodeUnknown},
+		{"no address", true, false, core.NoObstacle},
+		{"no address", false, false, core.NoObstacle},
+		{"up", true, true, core.NoObstacle},
+		{"up", false, true, core.NoObstacle},
 	} {
 		p, _ := sessionPool(t, core.NewKeysAuto, equal(4)...)
 		k := hashed(p, cookieOf(p, 2, 1))
@@ -119,7 +119,7 @@ func TestSessionWaitsForNewsOfAnUnknownNodeOrKey(t *testing.T) {
 		k.AwaitNode = c.await
 		k.Recall = true
 		if !c.cookie {
-			refused(t, p, k, &pick.Request{}, core.RefusedUnknownKey)
+			refused(t, p, k, &pick.Request{}, core.KeyUnknown)
 			pick.Bind(p, k.Hash, 2, now)
 		}
 		setState(p, 2, c.state)
@@ -131,7 +131,7 @@ func TestSessionWaitsForNewsOfAnUnknownNodeOrKey(t *testing.T) {
 	p, _ := sessionPool(t, core.NewKeysAuto, equal(4)...)
 	k := cookieOf(larger, 4, 1)
 	k.AwaitNode = true
-	refused(t, p, k, &pick.Request{}, core.RefusedUnknownNode)
+	refused(t, p, k, &pick.Request{}, core.NodeUnknown)
 }
 
 func TestSessionIsBoundWhenItsNodeAccepts(t *testing.T) {

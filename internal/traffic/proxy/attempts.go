@@ -114,7 +114,7 @@ func (x *attempts) useRoute(s *core.Snapshot, rt *core.Route) (reply LocalReply,
 	switch {
 	case x.listener.Retry != nil:
 		x.retryAfter = 1000 * uint32(x.listener.Retry.Load())
-		return refusalReply(core.RefusedService), false
+		return obstacleReply(core.ServiceFailing), false
 	case rt == nil && x.listener.Name == "":
 		return LocalReply{503, "listener_retired", "this listener is no longer served"}, false
 	case rt == nil:
@@ -196,42 +196,42 @@ func (x *attempts) LookedUp(group string, err error) (reply LocalReply, ok bool)
 }
 
 // choose starts the next attempt.
-func (x *attempts) choose(rnd uint64, now mono.Time) core.Refusal {
+func (x *attempts) choose(rnd uint64, now mono.Time) core.Obstacle {
 	var k *core.Key
 	if x.keyed {
 		k = &x.Key
 	}
-	a, refused := pick.Begin(x.Pool, k, &x.tried, rnd, now)
-	for skipped := 1; refused == core.NotRefused && x.cannotStart(a.Live); skipped++ {
+	a, obstacle := pick.Begin(x.Pool, k, &x.tried, rnd, now)
+	for skipped := 1; obstacle == core.NoObstacle && x.cannotStart(a.Live); skipped++ {
 		pick.Release(&a)
 		if skipped == core.MaxTries {
-			return core.RefusedService
+			return core.ServiceFailing
 		}
-		a, refused = pick.Begin(x.Pool, k, &x.tried, rnd, now)
-		if refused != core.NotRefused && refused != core.RefusedFull {
-			return core.RefusedService
+		a, obstacle = pick.Begin(x.Pool, k, &x.tried, rnd, now)
+		if obstacle != core.NoObstacle && obstacle != core.PoolFull {
+			return core.ServiceFailing
 		}
 	}
-	if refused == core.RefusedTried && x.cannotStart(x.Attempt.Live) {
-		return core.RefusedService
+	if obstacle == core.AllNodesTried && x.cannotStart(x.Attempt.Live) {
+		return core.ServiceFailing
 	}
-	if x.hasWaitedOutSilence(refused, now) {
-		return core.RefusedOwner
+	if x.hasWaitedOutSilence(obstacle, now) {
+		return core.OwnerUnreachable
 	}
-	if refused != core.NotRefused {
-		return x.asOutage(refused)
+	if obstacle != core.NoObstacle {
+		return x.asOutage(obstacle)
 	}
 	if r := &x.Record; r.Tries > 0 && r.Left.Node == "" && r.Node != a.ID {
 		r.Left = core.LeftNode{Node: r.Node, Status: x.status, Fault: x.fault}
 	}
 	x.start(a, now)
-	return core.NotRefused
+	return core.NoObstacle
 }
 
 // failure returns the reply for the fault of the last attempt.
 func (x *attempts) failure() LocalReply {
 	if x.fault == core.FaultReset && x.cannotStart(x.Attempt.Live) {
-		return refusalReply(core.RefusedService)
+		return obstacleReply(core.ServiceFailing)
 	}
 	return faultReply(x.fault)
 }
@@ -258,7 +258,7 @@ func (x *attempts) start(a core.Attempt, now mono.Time) {
 		r.Via = a.Via.Member
 	}
 	r.Spilled = r.Spilled || a.Why == core.WhySpill || a.Why == core.WhyLeast
-	r.Panic = r.Panic || a.Why == core.WhyPanic
+	r.LastResort = r.LastResort || a.Why == core.WhyLastResort
 }
 
 // Refresh switches to a newer snapshot. It may be called before Choose. If s no longer has the
@@ -313,16 +313,16 @@ func (x *attempts) AppendProxy(dst []byte, local netip.AddrPort) []byte {
 	return proxyproto.AppendV2(dst, &h, authority, alpn, proxyproto.SSL(t))
 }
 
-// refusalReply returns the reply for when no node may be tried.
-func refusalReply(r core.Refusal) LocalReply {
+// obstacleReply returns the reply for when no node may be tried.
+func obstacleReply(r core.Obstacle) LocalReply {
 	switch r {
-	case core.RefusedFull:
+	case core.PoolFull:
 		return LocalReply{503, "pool_full", "every node that may serve this request is at its limit"}
-	case core.RefusedFailingKey:
+	case core.KeyFailing:
 		return LocalReply{503, "pool_full", "the requests of this key fail, and its nodes are at their limit"}
-	case core.RefusedService:
+	case core.ServiceFailing:
 		return LocalReply{503, "service_unavailable", "the service behind this address can't start now"}
-	case core.RefusedOwner, core.RefusedUndecided:
+	case core.OwnerUnreachable, core.OwnerUndecided:
 		return LocalReply{503, "owner_unreachable", "the only node that may serve this key is unreachable"}
 	}
 	return LocalReply{503, "pool_empty", "no node can take this request"}

@@ -73,7 +73,7 @@ func (s *site) get(listener core.ListenerID, target string, fields ...string) (v
 		if need == proxy.NeedService {
 			x.BeginSubrequest(now)
 		}
-		if need == proxy.NeedReply || x.Choose(1, now) != core.NotRefused {
+		if need == proxy.NeedReply || x.Choose(1, now) != core.NoObstacle {
 			break
 		}
 		head := string(x.AppendRequest(nil))

@@ -236,7 +236,7 @@ func (x *Exchange) endSubrequest() {
 	r.Why = 0
 	r.Tries = 0
 	r.Spilled = false
-	r.Panic = false
+	r.LastResort = false
 	r.Fault = core.NoFault
 	r.NodeNanos = 0
 	r.Wait = 0

@@ -96,7 +96,7 @@ func (x *DryRun) UseRoute(rt *core.Route) {
 
 // Choose chooses a node without querying other balancers. After a refusal it sets Reply, unless the
 // request would wait.
-func (x *DryRun) Choose(now mono.Time) (r core.Refusal) {
+func (x *DryRun) Choose(now mono.Time) (r core.Obstacle) {
 	x.Key.Recall = false
 	x.Key.AwaitNode = false
 	if x.head == nil {
@@ -105,9 +105,9 @@ func (x *DryRun) Choose(now mono.Time) (r core.Refusal) {
 		r = x.Exchange.Choose(0, now)
 	}
 	queues := x.head != nil && x.MayQueue(r) && x.Pool.Live.Waiting.Load() < int64(x.Pool.Settings.QueueLen)
-	parks := r == core.RefusedUndecided || (x.head == nil && x.awaitsNodes(r))
-	if r != core.NotRefused && !queues && !parks {
-		x.Reply = refusalReply(r)
+	parks := r == core.OwnerUndecided || (x.head == nil && x.awaitsNodes(r))
+	if r != core.NoObstacle && !queues && !parks {
+		x.Reply = obstacleReply(r)
 	}
 	return r
 }

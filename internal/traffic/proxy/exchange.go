@@ -432,26 +432,26 @@ func (x *Exchange) mayUpgrade(token string) bool {
 }
 
 // Choose starts the next attempt, or returns the reason why it cannot. rnd is a random number.
-func (x *Exchange) Choose(rnd uint64, now mono.Time) core.Refusal {
+func (x *Exchange) Choose(rnd uint64, now mono.Time) core.Obstacle {
 	x.pool.Settings = x.Pool.Settings
 	x.Key.Size = uint32(min(max(x.head.Length, 0), math.MaxUint32))
 	x.tried.Kind = x.kind()
 	if x.InSubrequest() {
 		x.pool.Settings.ConnectTimeout = x.limitToSubrequest(x.pool.Settings.ConnectTimeout, now)
 	}
-	var refused core.Refusal
+	var obstacle core.Obstacle
 	if x.sendToAll {
-		refused = x.chooseNext(now)
+		obstacle = x.chooseNext(now)
 	} else if x.awaitsHome(now) {
-		refused = core.RefusedFull
+		obstacle = core.PoolFull
 	} else {
-		refused = x.choose(rnd, now)
+		obstacle = x.choose(rnd, now)
 	}
-	if refused != core.RefusedUnknownKey && refused != core.RefusedUnknownNode {
+	if obstacle != core.KeyUnknown && obstacle != core.NodeUnknown {
 		x.Key.Recall = false // only the first choice waits for other balancers
 		x.Key.AwaitNode = false
 	}
-	if refused == core.NotRefused {
+	if obstacle == core.NoObstacle {
 		x.Excused = false
 		x.Reused = false
 		x.ResetStatus = 0
@@ -466,7 +466,7 @@ func (x *Exchange) Choose(rnd uint64, now mono.Time) core.Refusal {
 			x.beginAttemptSpan(now)
 		}
 	}
-	return refused
+	return obstacle
 }
 
 // HeadAt returns when the head of the current attempt's response arrived, or 0.
@@ -480,14 +480,14 @@ func (x *Exchange) Settings() *core.PoolSettings { return &x.pool.Settings }
 
 // Refused returns the reply for when Choose starts no attempt. If an earlier attempt failed, the
 // reply describes that failure.
-func (x *Exchange) Refused(r core.Refusal) LocalReply {
-	if x.sendToAll && r == core.RefusedTried {
+func (x *Exchange) Refused(r core.Obstacle) LocalReply {
+	if x.sendToAll && r == core.AllNodesTried {
 		return x.fanOutReply()
 	}
 	if x.fault != core.NoFault {
 		return x.Failed()
 	}
-	return refusalReply(r)
+	return obstacleReply(r)
 }
 
 // Idempotent reports whether the request's method is idempotent (RFC 9110, 9.2.2).

@@ -39,7 +39,7 @@ func (s *site) travel(cookie string, nodes []behaviour) journey {
 	x := &s.x
 	rests := 0
 	for r := s.begin(cookie); j.attempts < 50; r = s.choose() {
-		if r != core.NotRefused {
+		if r != core.NoObstacle {
 			if !x.MayQueue(r) || rests == 3 {
 				return j
 			}

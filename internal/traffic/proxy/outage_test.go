@@ -26,8 +26,8 @@ func TestUnsentRequestWaitsOutAShortOutage(t *testing.T) {
 				s.pool.Settings.QueueLen = 1
 				s.pool.Settings.QueueTimeout = core.NodeWait
 				test.change(s.pool)
-				round := func(r core.Refusal) core.Refusal {
-					for r == core.NotRefused && s.x.End(core.StageConnect, test.fault, nil, s.now) == core.StepRetry {
+				round := func(r core.Obstacle) core.Obstacle {
+					for r == core.NoObstacle && s.x.End(core.StageConnect, test.fault, nil, s.now) == core.StepRetry {
 						r = s.choose()
 					}
 					return r
@@ -44,7 +44,7 @@ func TestUnsentRequestWaitsOutAShortOutage(t *testing.T) {
 				if left, _ := s.x.Enqueued(round(s.choose()), s.now); rest == 0 || left != core.NodeWait-rest {
 					t.Errorf("timeout after a rest of %v = %v, want the remainder of %v", rest, left, core.NodeWait)
 				}
-				if r := s.choose(); r != core.NotRefused || s.x.Attempt.Node != node {
+				if r := s.choose(); r != core.NoObstacle || s.x.Attempt.Node != node {
 					t.Errorf("Choose after the wait = %v, node %d; want the session's node %d", r, s.x.Attempt.Node, node)
 				}
 			})
@@ -79,7 +79,7 @@ func TestRequestThatOneStoppingNodeBrokeWaitsOutTheOutage(t *testing.T) {
 			step := core.StepRetry
 			r := s.begin("key")
 			for i, outcome := range strings.Fields(attempts) {
-				if step != core.StepRetry || r != core.NotRefused {
+				if step != core.StepRetry || r != core.NoObstacle {
 					t.Fatalf("attempt %d was not made: step %v, refusal %v", i+1, step, r)
 				}
 				s.x.Replayable = true

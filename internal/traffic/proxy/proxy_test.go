@@ -70,7 +70,7 @@ func (w *world) request(text string) string {
 	if r, ok := w.x.Accept(w.snap, &w.peer, &w.req, text, noon, noon); !ok {
 		w.t.Fatalf("Accept(%q) returned the local reply %+v, want the request forwarded", text, r)
 	}
-	if r := w.x.Choose(1, noon); r != core.NotRefused {
+	if r := w.x.Choose(1, noon); r != core.NoObstacle {
 		w.t.Fatalf("Choose for %q refused with %v, want a node", text, r)
 	}
 	return string(w.x.AppendRequest(nil))
@@ -237,7 +237,7 @@ func TestEveryReplyIsWellFormed(t *testing.T) {
 		replies = append(replies, w.x.Failed())
 	}
 	w.x.fault = core.NoFault
-	for _, r := range []core.Refusal{core.RefusedEmpty, core.RefusedFull, core.RefusedOwner} {
+	for _, r := range []core.Obstacle{core.PoolEmpty, core.PoolFull, core.OwnerUnreachable} {
 		replies = append(replies, w.x.Refused(r))
 	}
 	for r := h1.ErrEmptyLines; r <= h1.ErrTruncated; r++ {
@@ -369,7 +369,7 @@ func (w *world) keepAlive(text, answer string, dst []byte) []byte {
 	if _, ok := w.x.Accept(w.snap, &w.peer, &w.req, text, noon, noon); !ok {
 		w.t.Fatal("Accept returned a local reply, want the request forwarded")
 	}
-	if w.x.Choose(1, noon) != core.NotRefused {
+	if w.x.Choose(1, noon) != core.NoObstacle {
 		w.t.Fatal("Choose refused, want a node")
 	}
 	dst = w.x.AppendRequest(dst[:0])

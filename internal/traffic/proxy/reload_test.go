@@ -43,7 +43,7 @@ func TestARefreshedExchangeHashesItsKeyAgain(t *testing.T) {
 	w.x.End(core.StageConnect, core.FaultRefused, nil, noon)
 	next := w.next()
 	w.x.Refresh(next)
-	if r := w.x.Choose(1, noon); r != core.NotRefused {
+	if r := w.x.Choose(1, noon); r != core.NoObstacle {
 		t.Fatalf("Choose after Refresh refused with %v, want a node", r)
 	}
 	if want := next.Pools[1].Table.Hash.Sum([]byte("/a")); w.x.Key.Hash != want || want == before {
@@ -56,7 +56,7 @@ func TestTriedNodeIsTranslatedToNewRoster(t *testing.T) {
 	w.request(lines("GET / HTTP/1.1", "Host: h"))
 	w.x.End(core.StageConnect, core.FaultRefused, nil, noon)
 	w.x.Refresh(w.next()) // the tried node is still the first home, but has another index
-	if r := w.x.Choose(1, noon); r != core.NotRefused || w.x.Attempt.ID != "new" {
+	if r := w.x.Choose(1, noon); r != core.NoObstacle || w.x.Attempt.ID != "new" {
 		t.Errorf("Choose after Refresh = %v with node %q, want the untried node new", r, w.x.Attempt.ID)
 	}
 }
@@ -72,7 +72,7 @@ func TestRemovedTriedNodeMatchesNoNodeInNewRoster(t *testing.T) {
 		p.Seal()
 		w.x.Refresh(next)
 	}
-	if r := w.x.Choose(1, noon); r != core.NotRefused || w.x.Attempt.ID != "n2" {
+	if r := w.x.Choose(1, noon); r != core.NoObstacle || w.x.Attempt.ID != "n2" {
 		t.Errorf("Choose after Refresh = %v with node %q, want node n2", r, w.x.Attempt.ID)
 	}
 	if w.x.Attempt.Fresh {
@@ -89,7 +89,7 @@ func TestStaleConnectionIsStillRetriedAfterRefresh(t *testing.T) {
 		t.Fatalf("End after a stale connection = %v, want StepRetry", step)
 	}
 	w.x.Refresh(w.next())
-	if r := w.x.Choose(1, noon); r != core.NotRefused || w.x.Attempt.ID != "n1" || !w.x.Attempt.Fresh {
+	if r := w.x.Choose(1, noon); r != core.NoObstacle || w.x.Attempt.ID != "n1" || !w.x.Attempt.Fresh {
 		t.Errorf("Choose after Refresh = %v with node %q and Fresh = %t, want n1 on a fresh connection", r, w.x.Attempt.ID, w.x.Attempt.Fresh)
 	}
 }
@@ -102,7 +102,7 @@ func TestExchangeKeepsUsingRemovedPool(t *testing.T) {
 		t.Fatalf("Accept returned the local reply %+v, want the request forwarded", r)
 	}
 	w.x.Refresh(&core.Snapshot{Pools: []core.PoolView{{ID: "other"}}})
-	if r := w.x.Choose(1, noon); r != core.NotRefused || w.x.Attempt.ID != "n1" {
+	if r := w.x.Choose(1, noon); r != core.NoObstacle || w.x.Attempt.ID != "n1" {
 		t.Errorf("Choose after the pool was removed = %v with node %q, want n1", r, w.x.Attempt.ID)
 	}
 }

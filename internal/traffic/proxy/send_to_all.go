@@ -20,17 +20,17 @@ type fanOut struct {
 	failed uint16
 }
 
-// chooseNext starts the attempt at the next node. It returns RefusedTried after the last one.
-func (x *Exchange) chooseNext(now mono.Time) core.Refusal {
+// chooseNext starts the attempt at the next node. It returns AllNodesTried after the last one.
+func (x *Exchange) chooseNext(now mono.Time) core.Obstacle {
 	ref := pick.NextOfAll(x.Pool, x.fanOut.next)
 	switch {
 	case ref == core.NoNode && x.fanOut.sent == 0:
-		return core.RefusedEmpty
+		return core.PoolEmpty
 	case ref == core.NoNode:
-		return core.RefusedTried
+		return core.AllNodesTried
 	}
 	x.start(pick.BeginAt(x.Pool, ref, &x.tried), now)
-	return core.NotRefused
+	return core.NoObstacle
 }
 
 // endAtNode counts the result of one node. A 404 is a success, because some caches send it for a

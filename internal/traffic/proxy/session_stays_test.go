@@ -20,7 +20,7 @@ func TestSessionLeavesANodeInGraceOnlyIfItCannotConnect(t *testing.T) {
 		s.pool.Seal()
 		s.wantVisit(cookie, node)
 		s.begin(cookie)
-		if s.x.End(core.StageConnect, core.FaultRefused, nil, s.now) != core.StepRetry || s.choose() != core.NotRefused || s.x.Attempt.Node == node {
+		if s.x.End(core.StageConnect, core.FaultRefused, nil, s.now) != core.StepRetry || s.choose() != core.NoObstacle || s.x.Attempt.Node == node {
 			t.Error("after a refused connection the request was not retried on another node")
 		}
 	})

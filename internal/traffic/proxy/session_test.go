@@ -57,7 +57,7 @@ func newSiteOf(t testing.TB, onMissing core.OnMissing, ids ...core.NodeID) *site
 }
 
 // begin accepts a request with the given cookie, if any, and starts its first attempt.
-func (s *site) begin(cookie string, fields ...string) core.Refusal {
+func (s *site) begin(cookie string, fields ...string) core.Obstacle {
 	s.t.Helper()
 	if cookie != "" {
 		fields = append(fields, "Cookie: other=1; s="+cookie)
@@ -71,7 +71,7 @@ func (s *site) begin(cookie string, fields ...string) core.Refusal {
 	return s.choose()
 }
 
-func (s *site) choose() core.Refusal { return s.x.Choose(s.x.Env.Random(), s.now) }
+func (s *site) choose() core.Obstacle { return s.x.Choose(s.x.Env.Random(), s.now) }
 
 // finish ends the attempt with a response. It returns the node, and the value of the cookie that the
 // client gets, if any.
@@ -89,7 +89,7 @@ func (s *site) finish(fields ...string) (node core.NodeRef, cookie string) {
 
 func (s *site) visit(cookie string) (node core.NodeRef, newCookie string) {
 	s.t.Helper()
-	if r := s.begin(cookie); r != core.NotRefused {
+	if r := s.begin(cookie); r != core.NoObstacle {
 		s.t.Fatalf("Choose for the cookie %q refused with %v, want a node", cookie, r)
 	}
 	return s.finish()
@@ -146,8 +146,8 @@ func TestSessionStaysOnABusyNodeAndWaitsForAFullOne(t *testing.T) {
 		s.pool.Nodes[node].Live.InFlight.Store(1000)
 		s.wantVisit(cookie, node)
 		s.pool.Settings.MaxInFlight = 1000
-		if r := s.begin(cookie); r != core.RefusedFull || s.x.WaitsFor() != node {
-			t.Errorf("Choose with a full node = %v, waiting for node %d; want RefusedFull, waiting for node %d", r, s.x.WaitsFor(), node)
+		if r := s.begin(cookie); r != core.PoolFull || s.x.WaitsFor() != node {
+			t.Errorf("Choose with a full node = %v, waiting for node %d; want PoolFull, waiting for node %d", r, s.x.WaitsFor(), node)
 		}
 	})
 }
@@ -198,7 +198,7 @@ func TestSessionOfAFailedNodeMovesOnceAndStaysThere(t *testing.T) {
 func TestSessionSurvivesAnOutageOfAllNodes(t *testing.T) {
 	eachKindOfSession(t, func(t *testing.T, s *site, node core.NodeRef, cookie string) {
 		s.begin(cookie)
-		for s.x.End(core.StageConnect, core.FaultRefused, nil, s.now) == core.StepRetry && s.choose() == core.NotRefused {
+		for s.x.End(core.StageConnect, core.FaultRefused, nil, s.now) == core.StepRetry && s.choose() == core.NoObstacle {
 		}
 		s.wantVisit(cookie, node) // all nodes are in backoff
 		for ref := range core.NodeRef(3) {
@@ -216,10 +216,10 @@ func TestSessionIsNotRetriedElsewhereWhileItsNodeRuns(t *testing.T) {
 		}
 		s.begin(cookie)
 		s.x.Sent = true
-		if s.x.End(core.StageHead, core.FaultReset, nil, s.now) != core.StepRetry || s.choose() != core.NotRefused || s.x.Attempt.Node != node {
+		if s.x.End(core.StageHead, core.FaultReset, nil, s.now) != core.StepRetry || s.choose() != core.NoObstacle || s.x.Attempt.Node != node {
 			t.Fatalf("after a reset the attempt is on node %d, want a retry on the session's node %d", s.x.Attempt.Node, node)
 		}
-		if s.x.End(core.StageConnect, core.FaultRefused, nil, s.now) != core.StepRetry || s.choose() != core.NotRefused || s.x.Attempt.Node == node {
+		if s.x.End(core.StageConnect, core.FaultRefused, nil, s.now) != core.StepRetry || s.choose() != core.NoObstacle || s.x.Attempt.Node == node {
 			t.Error("after a refused connection the request was not retried on another node")
 		}
 	})
@@ -245,7 +245,7 @@ func TestUnknownSessionUsesTheTableAndMayBeRecalled(t *testing.T) {
 		released := fmt.Sprintf("%032x", i) // the cookie format of release 0.3.0
 		s.wantVisit(released, s.pool.Table.Homes(nil, s.pool.Table.Hash.Sum([]byte(released)), nil)[0])
 	}
-	for cookie, want := range map[string]core.Refusal{"unknown": core.RefusedUnknownKey, strings.Repeat("0", 24) + ".123456789abc": core.RefusedUnknownNode} {
+	for cookie, want := range map[string]core.Obstacle{"unknown": core.KeyUnknown, strings.Repeat("0", 24) + ".123456789abc": core.NodeUnknown} {
 		text := lines("GET / HTTP/1.1", "Host: h", "Cookie: s="+cookie)
 		parse(t, h1.Request, text, &s.req)
 		s.x.Accept(s.snap, &s.peer, &s.req, text, s.now, s.now)
@@ -262,7 +262,7 @@ func TestOldCookieDoesNotWaitForAForgottenNode(t *testing.T) {
 		s.pool.Table.Roster = append(s.pool.Table.Roster, core.RosterNode{})
 		s.pool.Nodes = append(s.pool.Nodes, core.NodeView{AdminState: core.AdminDown, Live: new(core.Live)})
 	}
-	for age, want := range map[int64]core.Refusal{1: core.RefusedUnknownNode, 60: core.NotRefused} {
+	for age, want := range map[int64]core.Obstacle{1: core.NodeUnknown, 60: core.NoObstacle} {
 		text := lines("GET / HTTP/1.1", "Host: h", fmt.Sprintf("Cookie: s=%08x%016x.123456789abc", int64(s.now)/1e9-age, 0))
 		parse(t, h1.Request, text, &s.req)
 		s.x.Accept(s.snap, &s.peer, &s.req, text, s.now, s.now)

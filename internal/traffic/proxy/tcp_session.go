@@ -100,7 +100,7 @@ func (x *TCPSession) reset(s *core.Snapshot, p *Peer, start mono.Time) {
 func (x *TCPSession) Reset() { *x = TCPSession{attempts{scratch: x.scratch, Rates: x.Rates}} }
 
 // Choose starts the next attempt, or returns the reason why it cannot. rnd is a random number.
-func (x *TCPSession) Choose(rnd uint64, now mono.Time) core.Refusal {
+func (x *TCPSession) Choose(rnd uint64, now mono.Time) core.Obstacle {
 	r := x.choose(rnd, now)
 	if x.awaitsNodes(r) && now.Sub(x.began) >= pick.Backoff {
 		x.tried.History.Rest() // the connection has rested already
@@ -109,17 +109,17 @@ func (x *TCPSession) Choose(rnd uint64, now mono.Time) core.Refusal {
 }
 
 // MayPark reports whether the connection should wait after a refusal. The queue holds only requests.
-func (x *TCPSession) MayPark(r core.Refusal) bool {
-	return r == core.RefusedUndecided || x.awaitsNodes(r)
+func (x *TCPSession) MayPark(r core.Obstacle) bool {
+	return r == core.OwnerUndecided || x.awaitsNodes(r)
 }
 
 // Refused returns the reason to record when Choose starts no attempt. If an earlier attempt failed,
 // the reason describes that failure.
-func (x *TCPSession) Refused(r core.Refusal) LocalReply {
+func (x *TCPSession) Refused(r core.Obstacle) LocalReply {
 	if x.fault != core.NoFault {
 		return x.Failed()
 	}
-	return refusalReply(r)
+	return obstacleReply(r)
 }
 
 // Failed returns the reason to record after StepFail.

@@ -116,7 +116,7 @@ func TestTCPSessionIsRetriedOnlyIfNothingWasSent(t *testing.T) {
 	} {
 		w := newWorld(t).raw("", "client_ip")
 		x := w.stream("")
-		if r := x.Choose(1, noon); r != core.NotRefused {
+		if r := x.Choose(1, noon); r != core.NoObstacle {
 			t.Fatalf("Choose refused with %v, want a node", r)
 		}
 		x.Sent = c.sent
@@ -316,7 +316,7 @@ func TestTCPSessionDoesNotWaitForItsHome(t *testing.T) {
 	p.Settings.QueueTimeout = time.Minute
 	p.Live.AwayTime.Store(int64(time.Second))
 	w.stream("").Choose(1, noon)
-	if r := w.stream("").Choose(1, noon); r != core.NotRefused {
+	if r := w.stream("").Choose(1, noon); r != core.NoObstacle {
 		t.Errorf("Choose refused with %v while another node is idle, want that node", r)
 	}
 }

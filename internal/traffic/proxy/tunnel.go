@@ -45,7 +45,7 @@ type tunnelFlags uint8
 
 const (
 	tunnelSpilled tunnelFlags = 1 << iota
-	tunnelPanic
+	tunnelLastResort
 	tunnelAddressed // client holds a valid address
 	tunnelTraced    // the relaying peer in packedStrings is followed by the trace ID
 	tunnelLogged    // packedStrings ends with the output of packForLog
@@ -85,7 +85,7 @@ func (x *attempts) startTunnel(to *Tunnel) {
 	*to = Tunnel{Live: x.Attempt.Live, route: r.Route, node: r.Node,
 		start: r.Start, nodeTime: microsOf(r.NodeNanos), queued: microsOf(r.Queued), wait: microsOf(r.Wait),
 		port: r.ClientPort, listener: r.Listener, status: r.Status, why: r.Why, tries: r.Tries,
-		flags: tunnelSpilled.when(r.Spilled) | tunnelPanic.when(r.Panic)}
+		flags: tunnelSpilled.when(r.Spilled) | tunnelLastResort.when(r.LastResort)}
 	if r.Client.IsValid() {
 		to.client = r.Client.As16()
 		to.flags = to.flags | tunnelAddressed
@@ -193,7 +193,7 @@ func (r *Tunnel) Finish(rec *core.Record, in, out int64, now mono.Time) {
 	upgraded := r.methodLen > 0 // a raw connection has no method
 	*rec = core.Record{Start: r.start, Listener: r.listener, Route: r.route, Pool: r.route.PoolID,
 		Node: r.node, Via: core.MemberID(r.packedStrings[target:]), Why: r.why, Tries: r.tries, Left: left, Upgraded: upgraded,
-		Spilled: r.flags.has(tunnelSpilled), Panic: r.flags.has(tunnelPanic), TraceID: trace,
+		Spilled: r.flags.has(tunnelSpilled), LastResort: r.flags.has(tunnelLastResort), TraceID: trace,
 		RequestID: core.RequestID{Given: id}, UserAgent: agent, Referer: referer, User: user,
 		Host: r.packedStrings[r.valueEnd:r.hostEnd], Method: r.packedStrings[r.hostEnd:methodEnd], Target: r.packedStrings[methodEnd:target],
 		ClientPort: r.port, Status: r.status, BytesIn: in, BytesOut: out, Nanos: int64(now.Sub(r.start)), NodeNanos: r.nodeTime.nanos(), Queued: r.queued.nanos(), Wait: r.wait.nanos()}

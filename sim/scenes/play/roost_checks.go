@@ -75,7 +75,7 @@ func (c *roostCheck) run() {
 		result := core.ProbeResult{Pool: t.Pool, Node: t.Node, Addr: t.Addr, OK: found == checkPasses, At: c.monoNow()}
 		if !result.OK {
 			result.Reason = "the check failed"
-			result.Refused = found == checkRefused || found == checkFails
+			result.MachineAnswered = found == checkRefused || found == checkFails
 			result.NotListening = found == checkRefused
 			result.Connected = found == checkFails || found == checkHangs
 		}

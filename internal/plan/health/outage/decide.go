@@ -41,9 +41,9 @@ const (
 	// lostAfter is how long a node must be silent before its connections are closed. Including the checks that
 	// detect the failure, that is about 8 s. A network switch reconverges sooner, while TCP would take minutes.
 	lostAfter = 5 * time.Second
-	// lostInPanic replaces lostAfter while no node is healthy. This balancer may itself be cut off,
+	// lostWithoutHealthyNode replaces lostAfter while no node is healthy. This balancer may itself be cut off,
 	// and clients have no better node to go to.
-	lostInPanic = 15 * time.Second
+	lostWithoutHealthyNode = 15 * time.Second
 )
 
 // Facts describes a failing node and its pool.
@@ -51,12 +51,12 @@ type Facts struct {
 	Now    mono.Time
 	Others Others
 
-	HasSessions bool          // the pool keeps sessions
-	HasOwners   bool          // the pool keeps rooms
-	HasGroups   bool          // the node has rooms that get RoomGrace
-	RoomGrace   time.Duration // the pool's moves.grace
-	HasFallback bool          // the pool's fallback is another pool
-	InPanic     bool          // no node of the pool takes keys
+	HasSessions   bool          // the pool keeps sessions
+	HasOwners     bool          // the pool keeps rooms
+	HasGroups     bool          // the node has rooms that get RoomGrace
+	RoomGrace     time.Duration // the pool's moves.grace
+	HasFallback   bool          // the pool's fallback is another pool
+	NoHealthyNode bool          // no node of the pool takes keys
 
 	Dead       bool      // the balancers have declared the node dead
 	FailsAlone bool      // its errors stand out from those of the other nodes
@@ -65,42 +65,48 @@ type Facts struct {
 
 // Verdict states what a node keeps.
 type Verdict struct {
-	Sessions    bool
-	Rooms       Rooms
+	Sessions    Tenure
+	Rooms       Tenure
 	Connections bool
 }
 
-// Rooms states whether a node keeps its rooms, and why.
-type Rooms uint8
+// Tenure states whether a node keeps its sessions or its rooms, and why. docs/dev/failures.md draws the transitions.
+type Tenure uint8
 
 const (
-	RoomsUndisputed Rooms = iota // the balancers do not agree that it has failed
-	RoomsServed                  // its connections have outlived the failure
-	RoomsInGrace                 // it may still return
-	RoomsStranded                // its grace would be over, but no other node could take them
-	RoomsLost
+	Undisputed Tenure = iota // the node has not failed; for rooms, the balancers do not agree that it has
+	Served                   // the node's connections have outlived the failure; only for rooms
+	InGrace                  // the node may still return
+	Stranded                 // the grace would be over, but no other node could take over
+	Lost                     // the keys go to other nodes, or the pool keeps none of this kind
 )
 
 // Decide applies the rule to a node.
 func Decide(r *Record, f *Facts) (v Verdict) {
-	v.Sessions = f.HasSessions && r.keepsSessions(f)
+	v.Sessions = r.sessions(f)
 	v.Rooms = r.rooms(f)
 
-	hasLostKeys := f.Dead && !v.Sessions
-	usesFallback := f.HasFallback && f.InPanic && (f.Dead || v.Rooms == RoomsStranded)
+	hasLostKeys := f.Dead && v.Sessions == Lost
+	usesFallback := f.HasFallback && f.NoHealthyNode && (f.Dead || v.Rooms == Stranded)
 	clientsShouldLeave := hasLostKeys || usesFallback
 	v.Connections = !clientsShouldLeave || !r.respondsToNothing(f)
 	return v
 }
 
-func (r *Record) keepsSessions(f *Facts) bool {
-	if r.symptom == Refusal || r.SilenceCounts() {
-		return false
-	}
+func (r *Record) sessions(f *Facts) Tenure {
+	grace := sessionGrace
 	if f.FailsAlone && r.symptom != Silence {
-		return !r.hasFailedFor(graceAlone, &f.Others)
+		grace = graceAlone
 	}
-	return !r.hasFailedFor(sessionGrace, &f.Others)
+	switch {
+	case !f.HasSessions, r.symptom == Refusal, r.SilenceCounts(), r.hasFailedFor(grace, &f.Others):
+		return Lost
+	case r.failures.first == 0:
+		return Undisputed
+	case f.Others.Absent && r.failures.last.Sub(r.failures.first) >= grace:
+		return Stranded
+	}
+	return InGrace
 }
 
 // hasFailedFor reports whether the node has kept failing for a time in which another could have taken over.
@@ -112,15 +118,15 @@ func (o *Others) endOfGrace(from mono.Time, grace time.Duration) mono.Time {
 	return max(from.Add(grace), o.BackAt.Add(min(grace, returnTime)))
 }
 
-func (r *Record) rooms(f *Facts) Rooms {
+func (r *Record) rooms(f *Facts) Tenure {
 	a := &r.agreement
 	switch {
 	case !a.holds:
-		return RoomsUndisputed
+		return Undisputed
 	case f.Dead || !f.HasOwners:
-		return RoomsLost
+		return Lost
 	case a.Serving && f.Now.Sub(a.since) >= fullAfter:
-		return RoomsServed
+		return Served
 	}
 	grace := a.grace(f)
 	paused := a.paused
@@ -129,15 +135,15 @@ func (r *Record) rooms(f *Facts) Rooms {
 	}
 	switch {
 	case a.Serving || f.Now.Sub(a.graceFrom) < grace:
-		return RoomsInGrace
+		return InGrace
 	case a.Counts && grace == 0:
-		return RoomsLost
+		return Lost
 	case f.Others.Absent:
-		return RoomsStranded
+		return Stranded
 	case !a.Counts || f.Now < f.Others.endOfGrace(a.graceFrom.Add(paused), grace):
-		return RoomsInGrace
+		return InGrace
 	}
-	return RoomsLost
+	return Lost
 }
 
 func (a *agreement) grace(f *Facts) time.Duration {
@@ -154,8 +160,8 @@ func (a *agreement) grace(f *Facts) time.Duration {
 // or fails its checks may be shutting down gracefully, and one that was ejected for errors still works for others.
 func (r *Record) respondsToNothing(f *Facts) bool {
 	after := lostAfter
-	if f.InPanic {
-		after = lostInPanic
+	if f.NoHealthyNode {
+		after = lostWithoutHealthyNode
 	}
 	return r.missedChecks.last.Sub(max(r.missedChecks.first, f.LastData)) >= after
 }

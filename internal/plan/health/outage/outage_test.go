@@ -216,7 +216,7 @@ func TestChecksUntilSessionsLeave(t *testing.T) {
 			if c.before != nil {
 				c.before(l)
 			}
-			got := countSteps(func() bool { return l.verdict().Sessions }, func() { l.check(1, c.symptom) })
+			got := countSteps(func() bool { return l.verdict().Sessions != Lost }, func() { l.check(1, c.symptom) })
 			if got != c.want {
 				t.Errorf("sessions leave after %d checks, want %d", got, c.want)
 			}
@@ -273,7 +273,7 @@ func TestSecondsUntilRoomsLeave(t *testing.T) {
 			if c.before != nil {
 				c.before(l)
 			}
-			got := countSteps(func() bool { return l.verdict().Rooms != RoomsLost }, func() { l.agree(1, c.findings) })
+			got := countSteps(func() bool { return l.verdict().Rooms != Lost }, func() { l.agree(1, c.findings) })
 			if got != c.want {
 				t.Errorf("rooms leave after %d s, want %d", got, c.want)
 			}
@@ -292,16 +292,16 @@ func TestChecksUntilConnectionsClose(t *testing.T) {
 		{"a hung cache", Facts{Dead: true}, Hang, 6},
 		{"a graceful shutdown", Facts{Dead: true}, Refusal, never},
 		{"a node that other balancers reach", Facts{}, Silence, never},
-		{"the same with a fallback in use", Facts{InPanic: true, HasFallback: true}, Silence, never},
+		{"the same with a fallback in use", Facts{NoHealthyNode: true, HasFallback: true}, Silence, never},
 		{"a hung node with sessions", Facts{Dead: true, HasSessions: true}, Hang, 31},
 		{"the same beside an unused fallback", Facts{Dead: true, HasSessions: true, HasFallback: true}, Hang, 31},
-		{"all caches are silent", Facts{Dead: true, InPanic: true}, Silence, 16},
-		{"all nodes with sessions are silent", Facts{Dead: true, InPanic: true, HasSessions: true}, Silence, never},
-		{"the same with a fallback", Facts{Dead: true, InPanic: true, HasSessions: true, HasFallback: true}, Silence, 16},
+		{"all caches are silent", Facts{Dead: true, NoHealthyNode: true}, Silence, 16},
+		{"all nodes with sessions are silent", Facts{Dead: true, NoHealthyNode: true, HasSessions: true}, Silence, never},
+		{"the same with a fallback", Facts{Dead: true, NoHealthyNode: true, HasSessions: true, HasFallback: true}, Silence, 16},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			l := newTimeline(c.facts)
-			l.othersAreDown = c.facts.InPanic
+			l.othersAreDown = c.facts.NoHealthyNode
 			got := countSteps(func() bool { return l.verdict().Connections }, func() { l.check(1, c.symptom) })
 			if got != c.want {
 				t.Errorf("connections close after %d checks, want %d", got, c.want)
@@ -360,8 +360,8 @@ func TestFailuresExpireWithoutNewEvidence(t *testing.T) {
 	l.request(5, Silence)
 	for after, want := range map[time.Duration]bool{29 * time.Second: true, 30 * time.Second: false} {
 		now := l.Now.Add(after)
-		if silent, failing := l.IsSilent(now), l.KeepsFailing(now); silent != want || failing != want {
-			t.Errorf("after %v, IsSilent() = %t and KeepsFailing() = %t, want %t", after, silent, failing, want)
+		if silent, failing := l.IsUnanswered(now), l.KeepsFailing(now); silent != want || failing != want {
+			t.Errorf("after %v, IsUnanswered() = %t and KeepsFailing() = %t, want %t", after, silent, failing, want)
 		}
 	}
 }
@@ -394,10 +394,34 @@ func TestUpgradeKeepsTheGraceOfSessions(t *testing.T) {
 			}
 			l = newTimeline(Facts{HasSessions: true})
 			l.Record = s.Restore(l.Now)
-			got := countSteps(func() bool { return l.verdict().Sessions }, func() { l.check(1, c.after) })
+			got := countSteps(func() bool { return l.verdict().Sessions != Lost }, func() { l.check(1, c.after) })
 			if got != c.want {
 				t.Errorf("after restoring %s, sessions leave after %d checks, want %d", text, got, c.want)
 			}
 		})
 	}
+}
+
+func TestSessionsPassThroughTheStatesOfRooms(t *testing.T) {
+	l := newTimeline(Facts{HasSessions: true})
+	expect := func(when string, want Tenure) {
+		t.Helper()
+		if got := l.verdict().Sessions; got != want {
+			t.Errorf("%s, the tenure of the sessions is %d, want %d", when, got, want)
+		}
+	}
+	l.check(1, None)
+	expect("while the node works", Undisputed)
+	l.othersAreDown = true
+	l.check(10, Errors)
+	expect("soon after all nodes have failed", InGrace)
+	l.check(30, Errors)
+	expect("after the grace", Stranded)
+	l.othersAreDown = false
+	l.check(1, Errors)
+	expect("when another node returns", InGrace)
+	l.check(30, Errors)
+	expect("after the rest of the grace", Lost)
+	l.check(1, None)
+	expect("when the node recovers", Undisputed)
 }

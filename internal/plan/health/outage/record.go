@@ -37,7 +37,7 @@ type Record struct {
 	unseenErrors run // failures as of the last check that passed in spite of the errors of requests
 	missedChecks run // without a response
 	lapses       run // silences with only short gaps between them
-	silence      silence
+	unanswered   unanswered
 	agreement    agreement
 	passedAt     mono.Time     // of the last check, if it passed
 	reachedAt    mono.Time     // the earliest time at which the last check that connected can have done so
@@ -99,12 +99,12 @@ func (r *Record) NoteCheck(o Observation, usesTrafficPort bool) {
 func (r *Record) endFailedChecks(now mono.Time) {
 	unseen := r.unseenErrors
 	isRecent := unseen.first != 0 && now.Sub(unseen.last) <= sessionGrace
-	if !isRecent || r.silence.counts {
+	if !isRecent || r.unanswered.counts {
 		r.end()
 		return
 	}
 	r.failures = unseen
-	r.silence = silence{}
+	r.unanswered = unanswered{}
 	r.symptom = Errors
 }
 
@@ -117,7 +117,7 @@ func (r *Record) NoteRequests(o Observation) {
 	case o.Symptom == None:
 		r.unseenErrors = run{}
 		if r.lastCheck != Hang { // the kernel accepts raw connections for a hung program
-			r.silence = silence{}
+			r.unanswered = unanswered{}
 		}
 	case o.Symptom == Errors && o.Unhealthy: // they may have begun long ago, and tell nothing new about the cause
 		r.failures.extend(o.At)
@@ -128,7 +128,7 @@ func (r *Record) NoteRequests(o Observation) {
 
 func (r *Record) fail(o Observation) {
 	isStale := !o.Unhealthy && o.At.Sub(r.failures.last) > sessionGrace
-	if isStale && !r.silence.counts {
+	if isStale && !r.unanswered.counts {
 		r.end()
 	}
 	r.failures.extend(o.At)
@@ -142,10 +142,10 @@ func (r *Record) fail(o Observation) {
 		r.symptom = o.Symptom
 	}
 	if r.symptom.isUnanswered() {
-		r.silence.extend(o)
+		r.unanswered.extend(o)
 		r.doubt = max(r.doubt, inDoubt)
 	} else {
-		r.silence = silence{}
+		r.unanswered = unanswered{}
 		r.doubt = noDoubt
 	}
 }
@@ -154,7 +154,7 @@ func (r *Record) end() {
 	r.failures = run{}
 	r.unseenErrors = run{}
 	r.paused = 0
-	r.silence = silence{}
+	r.unanswered = unanswered{}
 	r.symptom = None
 }
 

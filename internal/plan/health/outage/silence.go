@@ -47,13 +47,13 @@ func (o *Others) Update(now mono.Time, present, allSilent bool, respondedAt mono
 
 // silence is a run of checks and requests without a response. Its times are those at which they were sent, because the node
 // may have returned before their timeouts.
-type silence struct {
+type unanswered struct {
 	first, last mono.Time
 	witnessedAt mono.Time // since when it has had a witness, or 0
 	counts      bool
 }
 
-func (s *silence) extend(o Observation) {
+func (s *unanswered) extend(o Observation) {
 	s.first = cmp.Or(s.first, o.At.Add(-min(o.Timeout, noticeTime)))
 	s.last = max(s.last, o.At.Add(-o.Timeout))
 }
@@ -75,7 +75,7 @@ func (r *Record) Compare(now mono.Time, others *Others, unhealthy bool) {
 		r.lapses = run{}
 	}
 	r.comparedAt = now
-	s := &r.silence
+	s := &r.unanswered
 	switch {
 	case s.first == 0:
 		if !unhealthy {
@@ -96,7 +96,7 @@ func (r *Record) Compare(now mono.Time, others *Others, unhealthy bool) {
 }
 
 // deadline returns the time from which the node must respond.
-func (s *silence) deadline(others *Others) mono.Time {
+func (s *unanswered) deadline(others *Others) mono.Time {
 	deadline := max(s.first.Add(minSilence), s.witnessedAt)
 	if backAt := max(others.BackAt, others.silenceEndedAt); s.first < backAt {
 		return max(deadline, backAt.Add(returnTime))
@@ -118,15 +118,15 @@ func (r *Record) flaps(now mono.Time) bool {
 }
 
 func (r *Record) forgetWitness() {
-	r.silence.witnessedAt = 0
-	r.silence.counts = false
+	r.unanswered.witnessedAt = 0
+	r.unanswered.counts = false
 	r.doubt = min(r.doubt, inDoubt)
 }
 
 // NoteRelayed records that a peer reaches the node, so that its silence so far is the network's fault.
 func (r *Record) NoteRelayed(now mono.Time) {
-	if r.silence.first != 0 {
-		r.silence.first = max(r.silence.first, now.Add(-noticeTime))
+	if r.unanswered.first != 0 {
+		r.unanswered.first = max(r.unanswered.first, now.Add(-noticeTime))
 		r.failures = run{now, now}
 		r.unseenErrors = run{}
 		r.lapses = run{}
@@ -136,21 +136,21 @@ func (r *Record) NoteRelayed(now mono.Time) {
 }
 
 // SilenceCounts reports whether the node's machine is silent by its own fault. Some other node then accepts connections.
-func (r *Record) SilenceCounts() bool { return r.symptom == Silence && r.silence.counts }
+func (r *Record) SilenceCounts() bool { return r.symptom == Silence && r.unanswered.counts }
 
-// SilentSince returns since when no check or request has had a response, or 0.
-func (r *Record) SilentSince() mono.Time { return r.silence.first }
+// UnansweredSince returns since when no check or request has had a response, or 0.
+func (r *Record) UnansweredSince() mono.Time { return r.unanswered.first }
 
 // InDoubt reports whether the only evidence against the node is silence that has not counted.
 func (r *Record) InDoubt() bool { return r.doubt == inDoubt }
 
-// IsSilent reports whether the node has lately failed to respond.
-func (r *Record) IsSilent(now mono.Time) bool {
-	return r.silence.first != 0 && now.Sub(r.failures.last) < sessionGrace
+// IsUnanswered reports whether the node has lately failed to respond.
+func (r *Record) IsUnanswered(now mono.Time) bool {
+	return r.unanswered.first != 0 && now.Sub(r.failures.last) < sessionGrace
 }
 
 // NeedsChecks reports whether further checks of the node would decide whether its silence counts.
-func (r *Record) NeedsChecks() bool { return r.silence.first != 0 && !r.silence.counts }
+func (r *Record) NeedsChecks() bool { return r.unanswered.first != 0 && !r.unanswered.counts }
 
 // NeedsWitness reports whether that also takes a check of another node.
-func (r *Record) NeedsWitness() bool { return r.NeedsChecks() && r.silence.witnessedAt == 0 }
+func (r *Record) NeedsWitness() bool { return r.NeedsChecks() && r.unanswered.witnessedAt == 0 }

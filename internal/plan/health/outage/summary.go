@@ -19,7 +19,7 @@ type Summary struct {
 // Summarize returns the summary of r.
 func (r *Record) Summarize() Summary {
 	used := r.failures.last.Sub(r.failures.first) - r.paused
-	return Summary{Symptom: r.symptom, LastCheck: r.lastCheck, GraceUsed: min(max(used, 0), sessionGrace), SilenceCounts: r.silence.counts}
+	return Summary{Symptom: r.symptom, LastCheck: r.lastCheck, GraceUsed: min(max(used, 0), sessionGrace), SilenceCounts: r.unanswered.counts}
 }
 
 // Restore returns the record that s describes.
@@ -31,6 +31,6 @@ func (s *Summary) Restore(now mono.Time) (r Record) {
 	r.failures.first = now.Add(-s.GraceUsed)
 	r.lastCheck = s.LastCheck
 	r.comparedAt = now
-	r.silence.counts = s.SilenceCounts
+	r.unanswered.counts = s.SilenceCounts
 	return r
 }

@@ -86,7 +86,7 @@ func TestFailedConnectIsClassifiedByItsLikelyCause(t *testing.T) {
 			return nil, &net.OpError{Op: "dial", Err: c.cause}
 		}
 		New(Options{Dial: fail, Report: func(r core.ProbeResult) { got = r }}).probe(t.Context(), new(httpTarget(c.addr)), new(Dialect))
-		if got.Failure != c.want || got.Refused != c.refused || got.Connected {
+		if got.Failure != c.want || got.MachineAnswered != c.refused || got.Connected {
 			t.Errorf("probe after %#v = %+v, want Failure = %q, Refused = %t and no connection", c.cause, got, c.want, c.refused)
 		}
 	}

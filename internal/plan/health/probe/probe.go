@@ -105,7 +105,7 @@ func (p *Prober) reportResult(t *core.Target, r core.ProbeResult, err error) {
 	r.At = mono.Now()
 	if err != nil {
 		r.Reason = sanitize(err.Error())
-		r.Refused = machineAnswered(err)
+		r.MachineAnswered = machineAnswered(err)
 		_, broken := errors.AsType[connectionError](err)
 		r.Connected = !broken
 		r.NotListening = errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ENOENT)

@@ -90,7 +90,7 @@ func appendLine(dst []byte, r *core.Record, listener string, mask Mask) []byte {
 		dst = appendMillis(dst, `,"queued_ms":`, r.Queued)
 	}
 	dst = appendTrue(dst, `,"spilled":true`, r.Spilled)
-	dst = appendTrue(dst, `,"panic":true`, r.Panic)
+	dst = appendTrue(dst, `,"panic":true`, r.LastResort)
 	dst = appendTrue(dst, `,"upgraded":true`, r.Upgraded)
 	dst = appendTrue(dst, `,"aborted":true`, r.Aborted)
 	dst = appendTrue(dst, `,"moved":true`, r.Moved)

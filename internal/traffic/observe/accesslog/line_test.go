@@ -47,8 +47,8 @@ func records() []*core.Record {
 	failed.Cause = "10.0.0.7:8080: connection refused"
 	failed.Fault = core.FaultRefused
 	failed.NodeNanos = 0
-	failed.Panic = true
-	failed.Why = core.WhyPanic
+	failed.LastResort = true
+	failed.Why = core.WhyLastResort
 	failed.Left = core.LeftNode{Node: "10.0.0.6:8080", Fault: core.FaultReset}
 	upgraded := full()
 	upgraded.Status = 101
@@ -132,7 +132,7 @@ func TestLongestLineFitsMaxLine(t *testing.T) {
 		RequestID: core.RequestID{Given: bad}, UserAgent: bad, Referer: bad, User: bad,
 		Reason: bad, Cause: bad, Fault: core.FaultClientFrames, Client: netip.MustParseAddr(strings.Repeat("ffff:", 7) + "ffff"),
 		BytesIn: math.MinInt64, BytesOut: math.MinInt64, Nanos: math.MaxInt64, NodeNanos: math.MaxInt64, Queued: math.MaxInt64, Wait: math.MaxInt64,
-		Spilled: true, Panic: true, Upgraded: true, Aborted: true, Moved: true, MovedTo: core.NodeID(bad), Via: core.MemberID(bad),
+		Spilled: true, LastResort: true, Upgraded: true, Aborted: true, Moved: true, MovedTo: core.NodeID(bad), Via: core.MemberID(bad),
 		Left:    core.LeftNode{Node: core.NodeID(bad), Fault: core.FaultClientFrames},
 		TraceID: core.TraceID{1}, ClientPort: math.MaxUint16, MoveCause: core.MovedByKeyChange, ClosedBy: core.ClosedByClient,
 	}

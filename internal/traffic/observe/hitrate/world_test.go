@@ -110,9 +110,9 @@ func (w *world) pass(d time.Duration) {
 func (w *world) attempt(key int) (core.Attempt, core.Record) {
 	name := strconv.AppendInt(slices.Grow(w.name, 8), int64(key), 10)
 	w.name = name[:len(w.name)]
-	a, refused := pick.Begin(w.pool(), &core.Key{Hash: w.input.Hash.Sum(name)}, new(pick.Request), 0, w.now)
-	if refused != core.NotRefused {
-		w.t.Fatalf("Begin for key %d refused with %v, want a node", key, refused)
+	a, obstacle := pick.Begin(w.pool(), &core.Key{Hash: w.input.Hash.Sum(name)}, new(pick.Request), 0, w.now)
+	if obstacle != core.NoObstacle {
+		w.t.Fatalf("Begin for key %d refused with %v, want a node", key, obstacle)
 	}
 	pick.Release(&a)
 	return a, core.Record{Route: &w.route, Key: name, Nanos: int64(w.takes)}

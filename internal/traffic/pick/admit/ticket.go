@@ -6,7 +6,7 @@ import "roost/internal/core"
 // counts nowhere.
 type Ticket struct{ node *core.Live }
 
-// WaitFor moves the ticket to the node for which a request must wait after RefusedFull. ref may be NoNode.
+// WaitFor moves the ticket to the node for which a request must wait after PoolFull. ref may be NoNode.
 func (t *Ticket) WaitFor(p *core.PoolView, ref core.NodeRef) {
 	var node *core.Live
 	if ref != core.NoNode {

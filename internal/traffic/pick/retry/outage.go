@@ -41,17 +41,17 @@ func (h *History) Rest() time.Duration {
 
 // IsOutage reports whether a refusal of package pick is due to nodes that are down, rather than to nodes
 // that have failed this request.
-func (h *History) IsOutage(p *core.PoolView, r core.Refusal) bool {
+func (h *History) IsOutage(p *core.PoolView, r core.Obstacle) bool {
 	allOut := p.ActiveNodes == 0
 	down := h.foundDown || (h.MustRedial() && allOut)
 	switch r {
-	case core.RefusedTried:
+	case core.AllNodesTried:
 		return down
-	case core.RefusedOwner:
+	case core.OwnerUnreachable:
 		noOwner := allOut && !p.Minority
 		return noOwner && (down || h.n == 0)
 	}
-	return r == core.RefusedEmpty
+	return r == core.PoolEmpty
 }
 
 // waitsForOwnNode reports whether the attempt has met silence at the node of its session. One request cannot tell
@@ -77,7 +77,7 @@ func (h *History) waitsForDownNode(f *Facts) bool {
 func (h *History) WaitsForLoadingNode(f *Facts) bool {
 	o := f.Outcome
 	refused := o.Fault == core.NoFault && o.Stage == core.StageHead && o.Status == 503
-	loading := refused && f.Kind == core.Generation && f.Attempt.Why == core.WhyPanic
+	loading := refused && f.Kind == core.Generation && f.Attempt.Why == core.WhyLastResort
 	repeatable := f.Replay.Replayable && !f.Replay.EarlyData && f.Pool.Settings.RetryOn503 != core.RetryNone
 	return loading && repeatable && h.mayWait(f)
 }

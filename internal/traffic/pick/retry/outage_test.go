@@ -38,28 +38,28 @@ func TestWhichRequestsWaitForAnOutageToEnd(t *testing.T) {
 
 func TestWhichRefusalsAreDueToAnOutage(t *testing.T) {
 	for _, c := range []struct {
-		refusal        core.Refusal
+		obstacle       core.Obstacle
 		attempts       string
 		active         int
 		minority, want bool
 	}{
-		{refusal: core.RefusedEmpty, want: true},
-		{refusal: core.RefusedFull, attempts: "refused"},
-		{refusal: core.RefusedTried, attempts: "refused tls", active: 1, want: true},
-		{refusal: core.RefusedTried, attempts: "drop", want: true},
-		{refusal: core.RefusedTried, attempts: "drop", active: 1},
-		{refusal: core.RefusedTried, attempts: "tls"},
-		{refusal: core.RefusedOwner, want: true},
-		{refusal: core.RefusedOwner, minority: true},
-		{refusal: core.RefusedOwner, attempts: "refused", want: true},
-		{refusal: core.RefusedOwner, attempts: "refused", active: 1},
-		{refusal: core.RefusedOwner, attempts: "tls"},
+		{obstacle: core.PoolEmpty, want: true},
+		{obstacle: core.PoolFull, attempts: "refused"},
+		{obstacle: core.AllNodesTried, attempts: "refused tls", active: 1, want: true},
+		{obstacle: core.AllNodesTried, attempts: "drop", want: true},
+		{obstacle: core.AllNodesTried, attempts: "drop", active: 1},
+		{obstacle: core.AllNodesTried, attempts: "tls"},
+		{obstacle: core.OwnerUnreachable, want: true},
+		{obstacle: core.OwnerUnreachable, minority: true},
+		{obstacle: core.OwnerUnreachable, attempts: "refused", want: true},
+		{obstacle: core.OwnerUnreachable, attempts: "refused", active: 1},
+		{obstacle: core.OwnerUnreachable, attempts: "tls"},
 	} {
 		r := newRequest(t, "")
 		for i, outcome := range strings.Fields(c.attempts) {
 			r.attempt(core.NodeRef(i), outcome)
 		}
-		if got := r.IsOutage(&core.PoolView{ActiveNodes: c.active, Minority: c.minority}, c.refusal); got != c.want {
+		if got := r.IsOutage(&core.PoolView{ActiveNodes: c.active, Minority: c.minority}, c.obstacle); got != c.want {
 			t.Errorf("%+v: IsOutage = %t", c, got)
 		}
 	}
@@ -80,7 +80,7 @@ func TestOnlyAnUnhealthyNodeThatRefusesAGenerationIsLoading(t *testing.T) {
 	} {
 		r := newRequest(t, "keeps: conversations")
 		r.Kind = core.Generation
-		r.Attempt = &core.Attempt{Why: core.WhyPanic}
+		r.Attempt = &core.Attempt{Why: core.WhyLastResort}
 		r.Outcome = new(outcomes["503"])
 		change(&r.Facts)
 		waits := r.WaitsForLoadingNode(&r.Facts)
