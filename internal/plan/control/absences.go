@@ -15,7 +15,7 @@ import (
 // therefore expires.
 
 const (
-	// podDrainLife applies where addresses are reused. Some networks wait only 30 s before they do.
+	// podDrainLife applies where addresses are reused. Some networks reuse an address after only 30 s.
 	podDrainLife = 20 * time.Second
 	// machineDrainLife applies where an address usually stands for a machine.
 	machineDrainLife = 7 * 24 * time.Hour
@@ -30,7 +30,8 @@ type absence struct {
 	expiresAt mono.Time
 }
 
-// trackAbsences updates w.absences from the merged pools. The configured ones come first.
+// trackAbsences records, for each node that an operator holds, whether its pool still lists it. merged must begin with the
+// pools of w.cfg, in the same order.
 func (w *World) trackAbsences(now mono.Time, merged []core.Pool) {
 	before := w.absences
 	w.absences = map[nodeKey]absence{}
@@ -102,7 +103,7 @@ func drainLife(conf *core.Pool, id core.NodeID) time.Duration {
 // ExpiredDrains is the result of [World.ExpiredDrains].
 type ExpiredDrains struct {
 	Lift []core.LiftHold
-	Soon bool // another expires within half a minute
+	Soon bool // another hold expires within podDrainLife
 }
 
 // ExpiredDrains returns the changes that lift the expired holds.

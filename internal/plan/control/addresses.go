@@ -33,7 +33,7 @@ type heldManifest struct {
 	since    mono.Time
 }
 
-// hold replaces the held manifest, unless that is newer.
+// hold makes m the held manifest, unless the held one is at least as new. A replacement does not restart the wait.
 func (c *clusterState) hold(now mono.Time, m *core.Manifest, tables map[core.PoolID]*core.Table) {
 	switch {
 	case c.held == nil:
@@ -148,8 +148,8 @@ func (c *clusterState) newestEpoch() core.Epoch {
 	return c.epoch()
 }
 
-// lenders returns the configured peers that have the newest manifest, and have not yet been asked for a
-// version of the addresses. asked reports whether any has responded.
+// lenders returns the peers to ask for the wanted addresses, which version identifies. These peers have a configuration and
+// the newest manifest, and have not answered this request yet. asked reports whether any such peer has already answered it.
 func (c *clusterState) lenders(version string) (ids []core.MemberID, asked bool) {
 	for _, id := range c.balancers {
 		switch p := c.peers[id]; {
@@ -166,7 +166,7 @@ func (c *clusterState) lenders(version string) (ids []core.MemberID, asked bool)
 // loan identifies the last request for addresses that a peer has answered.
 type loan struct {
 	version string
-	at      core.Epoch // the peer's
+	at      core.Epoch // the peer's epoch when its answer arrived
 }
 
 func (w *World) addressWants() []catchup.Want {
@@ -197,8 +197,8 @@ func (w *World) Lend(names NodeNames) Addresses {
 	return found
 }
 
-// borrow takes the addresses of unknown nodes from a peer. They serve until the nodes are listed here,
-// and never put a node into a table.
+// borrow takes the addresses of unknown nodes from a peer. A borrowed address is used until its node is listed here,
+// and never puts a node into a table.
 func (w *World) borrow(now mono.Time, e AddressesReceived) {
 	if p := w.cluster.peers[e.From]; p != nil {
 		p.noteLoan(e.Version)
@@ -222,13 +222,13 @@ func (w *World) borrow(now mono.Time, e AddressesReceived) {
 	}
 }
 
-// addBorrowed adds a pool's borrowed nodes to those that are listed. It drops the loans that are no
+// addBorrowed adds a pool's borrowed nodes to the listed nodes. It drops the loans that are no
 // longer needed, unless a held manifest may need them.
 func (p *pool) addBorrowed(listed map[core.NodeID]*core.Node, holding bool) {
 	for id, n := range p.borrowed {
 		inTable := slices.ContainsFunc(p.table.Roster, func(r core.RosterNode) bool { return r.ID == id && r.Weight > 0 })
 		switch {
-		case p.conf.KeepsData(): // since a reload
+		case p.conf.KeepsData(): // a reload has made the pool keep data, and such pools borrow no addresses
 			delete(p.borrowed, id)
 		case inTable && listed[id] == nil:
 			listed[id] = n

@@ -42,8 +42,8 @@ func (c *clusterState) updateAgentNodes() (changed bool) {
 	return changed
 }
 
-// nodesOfUnknownAgents returns the nodes of a pool that peers have from agents whose lists this
-// balancer lacks.
+// nodesOfUnknownAgents returns a pool's nodes that peers have received from agents whose lists this
+// balancer lacks. The leader keeps these nodes in the table.
 func (c *clusterState) nodesOfUnknownAgents(pool core.PoolID) (ids []core.NodeID) {
 	for _, id := range c.balancers {
 		p := c.peers[id]

@@ -9,14 +9,14 @@ import (
 )
 
 // Announcements holds the services that an agent announces. Package control keeps them as long as
-// the member's Lists, but does not interpret them. Those that pass the rules come back as pools in
-// the configuration, with listings.
+// the member's Lists, but does not interpret them. The services that package announcements accepts come
+// back as pools in the configuration, with listings.
 type Announcements struct {
 	Services []core.Announcement `json:"Services"`
 }
 
 // announceTimeout is how long a restarted member has to announce its services again. Older releases
-// never do.
+// send no announcements.
 const announceTimeout = time.Minute
 
 // reportAnnouncers emits an Announced action if the announcements have changed.

@@ -7,14 +7,15 @@ import (
 	"roost/internal/core/mono"
 )
 
-// A node that fails stays in the file, but a source stops offering it. That must not move tenants from their data. So
-// in a pool that stores data, such a node is awaited: it gets neither requests nor checks, because its address may have
-// passed to another program, but it stays in the table until package outage gives up its groups. That applies to:
+// A configuration file keeps listing a node that fails, but a node source stops offering it. Tenants must not move away from
+// their data for that reason. In a pool that stores data, such a node is therefore awaited: it gets neither requests nor
+// checks, because its address may have passed to another program, but it stays in the table until package outage gives up
+// its groups. These nodes are awaited:
 //
 //   - a node that its source lists as not ready,
 //   - a node that is no longer listed, but could return under its name.
 //
-// Other rooms do not wait. A pod that crashes in a loop would keep them without a node for most of the time, and each
+// Rooms in other pools do not wait. A pod that crashes in a loop would leave them without a node for most of the time, and each
 // scale-in would be delayed. Every balancer follows these rules, and the leader's table ends the wait for all.
 
 // waitState is the state of a node that is not listed.
@@ -26,7 +27,7 @@ const (
 	givenUp // its grace is over
 )
 
-// findAwaited returns a listing for each configured pool that has awaited nodes. merged has the pools without them.
+// findAwaited returns a listing for each configured pool that has awaited nodes. merged has the pools without those nodes.
 func (w *World) findAwaited(now mono.Time, cfg *core.Config, merged []core.Pool, listings []core.Listing) (all []core.Listing) {
 	for i := range cfg.Pools {
 		if nodes := w.awaitedNodes(now, &cfg.Pools[i], &merged[i], listings); nodes != nil {
@@ -76,13 +77,16 @@ func (w *World) awaitedNodes(now mono.Time, conf, merged *core.Pool, listings []
 	return nodes
 }
 
+// isWorthAwaiting reports whether the table t should keep n, which no source offers. The node must not have been given up, no
+// peer may have lent its address, and it must own groups, or possibly own some.
 func (w *World) isWorthAwaiting(now mono.Time, p *pool, n *node, t *core.Table) bool {
 	listedByPeer := p.borrowed[n.conf.ID] != nil
 	return n.wait != givenUp && !listedByPeer && w.mayHaveGroups(now, p, n, t)
 }
 
 // mayReturn reports whether a source of the pool could list a node again under its name. A node that an operator has
-// removed does not return. One that has only an address may, and an operator must end the wait for one that will not. n may be nil.
+// removed does not return. A node that is known only by its address may return, so an operator must end the wait if it will
+// not. n may be nil.
 func mayReturn(conf *core.Pool, id core.NodeID, n *node) bool {
 	cameFrom := func(source string) bool { return slices.Contains(n.sources, source) }
 	if n == nil || len(n.sources) == 0 { // it left before this process began
@@ -92,7 +96,7 @@ func mayReturn(conf *core.Pool, id core.NodeID, n *node) bool {
 	return cameFrom("agent") || slices.ContainsFunc(conf.Sources, func(s core.NodeSource) bool { return cameFrom(s.String()) })
 }
 
-// isStandby reports whether a source has left a node out because better ones work. It returns only if those fail.
+// isStandby reports whether a source has left a node out because better nodes work. The source lists it again only if they fail.
 func isStandby(listings []core.Listing, pool core.PoolID, id core.NodeID) bool {
 	return slices.ContainsFunc(listings, func(l core.Listing) bool { return l.Pool == pool && slices.Contains(l.Standby, id) })
 }
@@ -108,7 +112,8 @@ func (n *node) setAwaited(now mono.Time, awaited bool) {
 	}
 }
 
-// judgeAwaited takes the place of the balancers' agreement, because the source's report is the same for all.
+// judgeAwaited ends the wait for n once the node keeps no groups. The balancers need not agree on its failure first, because
+// the source's report is the same for all of them.
 func (w *World) judgeAwaited(now mono.Time, p *pool, n *node) {
 	n.agreeWithSource(now, p.othersOf(n))
 	if w.keepsGroups(now, p, n) {

@@ -6,8 +6,8 @@ import (
 	"roost/internal/core"
 )
 
-// noteCheckFailure follows a check that has changed the health of n or its kind of failure. It logs a failure once all
-// nodes have it.
+// noteCheckFailure logs an error when all nodes in service have come to fail their checks in the same way. It is called after
+// a check that has changed the health of n or its kind of failure.
 func (w *World) noteCheckFailure(p *pool, n *node) {
 	p.facts = nil
 	common := p.commonCheckFailure()

@@ -163,12 +163,12 @@ func (w *World) noteInterim(now mono.Time) {
 	}
 }
 
-// MayBeAdmitted reports whether the leader may be making this balancer a voter, or has a list of voters that
-// has not arrived yet. FinalSeat would then lend nothing, although the others might need the vote.
+// MayBeAdmitted reports whether the leader may be making this balancer a voter, or may have a list of voters that has not
+// arrived here yet. FinalSeat would then not lend this balancer's vote, although the other balancers might need it.
 func (w *World) MayBeAdmitted() bool { return w.cluster.mayBeAdmitted() }
 
 // FinalSeat returns the Seat to save at the end of a shutdown. A Tick must have reported Draining, and the
-// peers must have had time to receive that. Of two that stop together, at least one then knows about the other.
+// peers must have had time to receive that State. If two balancers stop together, at least one then knows of the other's shutdown.
 func (w *World) FinalSeat(now mono.Time) Seat { return w.cluster.finalSeat(now) }
 
 // stop publishes the final Seat of this process.
@@ -194,7 +194,8 @@ func (w *World) keepSeat() {
 	}
 }
 
-// earnCredit makes a new manifest when one half of a split pair has served long enough to record that.
+// earnCredit counts the time for which this balancer, one of a pair, serves without its partner. When that credit has grown
+// enough, a new manifest records it, so that the tables that clients have used more prevail when the two meet (pair.go).
 func (w *World) earnCredit(now mono.Time) {
 	if w.cluster.earnCredit(now, w.cfg != nil, w) && w.cluster.leads(now) {
 		w.rebuildWithSameInputs(now)

@@ -33,7 +33,8 @@ type Listed struct{ core.Listing }
 // Probed carries the result of a probe.
 type Probed struct{ core.ProbeResult }
 
-// ProbedTogether carries the results that have arrived since the last step. They share a snapshot. Step does not keep it.
+// ProbedTogether carries the probe results that have arrived since the last step, so that they cause at most one snapshot.
+// Step does not keep the event, so the caller may reuse it.
 type ProbedTogether struct{ Results []core.ProbeResult }
 
 // MembersChanged carries the members that are reachable by gossip, including this one.
@@ -60,14 +61,15 @@ type ManifestReceived struct {
 	Tables []*core.Table
 }
 
-// AddressesReceived carries a peer's result of [World.Lend], for a version of the want.
+// AddressesReceived carries the node addresses that a peer has lent; see [World.Lend]. Version is that of the [catchup.Want]
+// that requested them.
 type AddressesReceived struct {
 	From    core.MemberID
 	Version string
 	Nodes   Addresses
 }
 
-// HistoriesReceived carries a peer's result of [World.Histories].
+// HistoriesReceived carries a peer's history of the groups in each pool; see [World.Histories].
 type HistoriesReceived struct {
 	From  core.MemberID
 	Pools []moves.History

@@ -7,8 +7,9 @@ import (
 	"roost/internal/core/mono"
 )
 
-// IsCutOff reports whether another balancer would probably serve better: no node's machine responds here, not even through
-// a relay, and no reachable balancer finds the same. Fallback pools do not count, because they often run on this machine.
+// IsCutOff reports whether another balancer would probably serve better. That is the case if all listed nodes are unhealthy and
+// silent here, none has a relay, and either no other balancer is reachable or a peer reaches one of the nodes. Fallback pools
+// do not count, because they often run on this machine.
 func (w *World) IsCutOff(now mono.Time) bool {
 	fallbacks := map[core.PoolID]bool{}
 	for _, p := range w.pools {

@@ -11,14 +11,15 @@ import (
 // that table itself, and neither a leader nor a stored table can overrule it. The leader's copy is in the manifest
 // only so that all balancers usually number the nodes alike.
 //
-// Pins by command are the one thing that a balancer can forget. Without a shared store, one that starts without its
+// Pins set by command are the only input that a balancer can lose. Without a shared store, a balancer that starts without its
 // state refuses the pool's keys until it has merged the edits of:
 //
 //   - a balancer that has all pins, or
 //   - all balancers, once each address in gossip.join has responded. That is how a new cluster begins.
 
-// tableForPeers returns the table that the leader puts into the manifest in place of a planned one. While a pool switches
-// to keeping data, the balancers that still have the previous file keep their table, which they could not build again.
+// tableForPeers returns the table that the leader puts into the manifest, which is usually the planned one. While a pool switches
+// to keeping data, it returns the current table as long as a balancer may still have the previous configuration. That balancer
+// could not build the current table again.
 func (c *clusterState) tableForPeers(planned *core.Table) *core.Table {
 	current := c.tables[planned.Pool]
 	if !planned.Sharded || current == nil || current.Sharded {
@@ -35,7 +36,8 @@ func (c *clusterState) tableForPeers(planned *core.Table) *core.Table {
 	return planned
 }
 
-// SeedsChecked reports which addresses in gossip.join do not respond. The World needs it while [Loop.LacksPins].
+// SeedsChecked reports which addresses in gossip.join do not respond. The World needs this event while it waits for
+// the pins of other balancers; see [Loop.LacksPins].
 type SeedsChecked struct {
 	Missing []string
 	Members []core.MemberID // the members that gossip reached at that time
@@ -75,6 +77,8 @@ func (c *clusterState) checkPins() (arrived bool) {
 	return arrived
 }
 
+// hasReceivedAllPins reports whether this balancer has the same edits as a peer that has all pins. In a new cluster no peer has
+// them, so it is also enough to have the same edits as all balancers, once every seed has responded.
 func (c *clusterState) hasReceivedAllPins() bool {
 	isMerged := func(id core.MemberID) bool {
 		p := c.peers[id]
@@ -96,7 +100,7 @@ func (c *clusterState) hasReceivedAllPins() bool {
 	return !slices.ContainsFunc(c.seeds.Members, func(id core.MemberID) bool { return !c.isReachable(id) })
 }
 
-// LacksPins reports whether the World waits for the pins of other balancers. That is never the case again once it has ended.
+// LacksPins reports whether the World waits for the pins of other balancers. Once the wait has ended, it never begins again.
 func (w *World) LacksPins() bool { return w.cluster.lacksPins }
 
 // describeShards completes the status of the members with the pools in which their shards differ from ours.

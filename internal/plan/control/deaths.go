@@ -64,17 +64,17 @@ type NodeReport struct {
 
 const (
 	// probersPerNode is the number of balancers that probe a node that is not reported. Three are
-	// enough to distinguish a dead node from a broken network.
+	// enough to distinguish a failed node from a broken network.
 	probersPerNode = 3
 	// reportTimeout is how long to wait for a balancer that has not yet checked a reported node. It
 	// covers three probes 100 ms apart and the delivery of the report.
 	reportTimeout = time.Second
-	// freezeTimeout is how long a node must be silent before it is declared dead by a balancer that
+	// freezeTimeout is how long a node must be unhealthy before it is declared dead by a balancer that
 	// lacks a majority and has lost many nodes.
 	freezeTimeout = time.Minute
 )
 
-// reach returns this balancer's Reach for n.
+// reach returns this balancer's finding on n, for its report to the peers. An ejection for errors alone does not count as a failure.
 func (n *node) reach(p *pool) Reach {
 	switch {
 	case !n.listed || n.health.State == core.Checking || n.health.State == core.Degraded:
@@ -144,8 +144,8 @@ func (w *World) clearReported() {
 
 // agreeOnDeath decides whether n is dead for all balancers, which moves its keys. A standalone
 // balancer decides by itself. In a cluster, the node stays alive if any balancer reaches it.
-// Otherwise one refused connection is enough, because only the node's own machine can refuse.
-// Silence must be confirmed by two balancers, because the network may be at fault.
+// Otherwise one bad answer is enough, because only the node's own machine can give it.
+// A lack of answers must be confirmed by two balancers, because the network may be at fault.
 func (w *World) agreeOnDeath(now mono.Time, p *pool, n *node) {
 	c := &w.cluster
 	key := nodeKey{p.conf.ID, n.conf.ID}
@@ -203,8 +203,8 @@ func (w *World) agreeOnDeath(now mono.Time, p *pool, n *node) {
 	}
 }
 
-// joinsFailedPool reports whether n awaits its first check while all other owners have failed theirs. The check
-// itself may be wrong, and n would meanwhile be the only live node, and so the owner of every group.
+// joinsFailedPool reports whether n awaits its first check while all other owners are dead or stranded. The health check
+// itself may be wrong, and until n fails it too, n would be the only live node, and so the owner of every group.
 func (p *pool) joinsFailedPool(n *node) bool {
 	if p.conf.Intent.Policy.Owner == core.Shared || !p.awaitsCheck(n) {
 		return false
@@ -235,8 +235,8 @@ func (c *clusterState) knowsPool(p *peer, pool core.PoolID) bool {
 	return p.member.ID == c.self.ID || (p.lists != nil && p.lists.hasPool(pool))
 }
 
-// frozen reports whether an apparently dead node in an exclusive pool keeps its keys for now. That
-// is the case if this balancer lacks a majority and has lost more than 30% of the nodes, because it
+// frozen reports whether a failed node in a pool with owners keeps its keys, for at most freezeTimeout. That is the case if
+// this balancer may not decide for the cluster, and gets no answer from more than 30% of at least three nodes, because it
 // is then probably cut off itself.
 func (w *World) frozen(now mono.Time, p *pool, n *node) bool {
 	if p.conf.Intent.Policy.Owner == core.Shared || now.Sub(n.health.Since) >= freezeTimeout || w.cluster.decides() {
@@ -325,7 +325,8 @@ func (w *World) isProbed(p *pool, n *node) bool {
 }
 
 // shouldProbe reports whether this balancer probes a node. To avoid swamping the node, only three
-// balancers, chosen by rendezvous hashing, probe it unless it must pass, or is starting, reported or needed as a witness.
+// balancers, chosen by rendezvous hashing, probe it. All balancers probe a node that must pass its checks, or is starting,
+// reported or needed as a witness. A balancer also probes the nodes that it finds degraded or unhealthy.
 // The three are chosen among the balancers whose reports count here; otherwise the node might never be reported.
 func (w *World) shouldProbe(p *pool, n *node) bool {
 	c := &w.cluster

@@ -27,7 +27,7 @@ type fork struct {
 	base       tableBase
 	pool       pool
 	groups     moves.Pool
-	remembered func(core.KeyHash) core.NodeID // see preview.Draft; only reads the pool's memory
+	remembered func(core.KeyHash) core.NodeID // returns the node remembered for a key, or ""; only reads the pool's memory
 
 	leads, foreign, awaitsCensus, delayed bool
 }
@@ -78,6 +78,8 @@ func (w *World) fork(now mono.Time, c core.Change) *fork {
 	return f
 }
 
+// try applies the change to the fork, and returns the pool's views before and after it. It does not use the World, so it may
+// run on any goroutine.
 func (f *fork) try() (*preview.Draft, error) {
 	if f.refusal != nil {
 		return nil, f.refusal

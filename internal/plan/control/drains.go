@@ -9,7 +9,7 @@ import (
 )
 
 // drainEnds holds the deadlines of the current drains on the monotonic clock. A hold gives its deadline
-// as a time of day. That is converted once, so that a step of the clock neither ends nor prolongs a
+// as a time of day. Each deadline is converted once, so that a step of the clock neither ends nor prolongs a
 // drain.
 type drainEnds map[drainID]mono.Time
 
@@ -28,7 +28,7 @@ func (d drainEnds) of(h core.Hold, now mono.Time, offset mono.Offset) mono.Time 
 		return end
 	}
 	end := offset.FromUnixNano(cutAt)
-	if end.Sub(now) > h.Deadline { // it seems to begin in the future, so one of the clocks is wrong
+	if end.Sub(now) > h.Deadline { // the hold seems to begin in the future, so one of the clocks is wrong
 		return now.Add(h.Deadline)
 	}
 	return end

@@ -19,7 +19,7 @@ func (c *clusterState) leads(now mono.Time) bool {
 	return len(c.newerPeers()) == 0 && c.leader() == c.self.ID && !c.awaitsAuthor(now) && c.peersSynced(now)
 }
 
-// noteAuthor follows the arrival of a manifest, and records whether it has come from the other side of a partition.
+// noteAuthor records whether the manifest that has just been installed has come from the other side of a partition.
 func (c *clusterState) noteAuthor(now mono.Time) {
 	isAuthor := func(id core.MemberID) bool { return c.peers[id].member.Incarnation == c.manifest.Epoch.Leader }
 	wasMissed := c.isVoter(c.self.ID) && slices.Contains(c.manifest.Unreachable, c.self.ID)
@@ -31,7 +31,7 @@ func (c *clusterState) noteAuthor(now mono.Time) {
 
 // awaitsAuthor reports whether the unreachable author of the manifest probably still leads. Two leaders would undo each
 // other's tables until they have exchanged their lists. A manifest that came through a peer shows that the partition is healing.
-// One that came through the store does not, so a minority waits longer.
+// A manifest that came through the store does not show that, so a minority waits longer.
 func (c *clusterState) awaitsAuthor(now mono.Time) bool {
 	if c.missedAuthorAt == 0 {
 		return false
@@ -46,11 +46,13 @@ func (c *clusterState) awaitsAuthor(now mono.Time) bool {
 	return now < until
 }
 
+// mayPropose reports whether this balancer may submit manifests to the shared store. It must hold the lease, have a manifest at
+// least as new as the store's, and not be waiting for an interim leader to stop.
 func (c *clusterState) mayPropose(now mono.Time) bool {
 	return c.holdsLease() && c.storeEpoch.Compare(c.epoch()) <= 0 && !c.awaitsHandBack(now)
 }
 
-// holdsLease reports whether this balancer has a lease, and knows of no later one.
+// holdsLease reports whether this balancer has the store's lease, and its manifest is not from a later term.
 func (c *clusterState) holdsLease() bool { return c.leaseTerm != 0 && c.leaseTerm >= c.epoch().Term }
 
 // leader returns the balancer that may change tables when no shared store decides. That is the
@@ -63,7 +65,8 @@ func (c *clusterState) leader() core.MemberID {
 		candidates = c.balancers
 	}
 	if c.manifest != nil {
-		// An older release would keep a stopped voter. It accepts the author of the next manifest as leader.
+		// Prefer a balancer that can retire the stopped voter, which an older release would keep. The older release then accepts
+		// the author of the next manifest as leader.
 		if voters := c.manifest.Voters; len(voters) > minVoters && slices.ContainsFunc(voters, c.hasStopped) && slices.ContainsFunc(candidates, c.canRetire) {
 			candidates = slices.DeleteFunc(slices.Clone(candidates), func(id core.MemberID) bool { return !c.canRetire(id) })
 		}
@@ -81,7 +84,7 @@ func (c *clusterState) leader() core.MemberID {
 	return candidates[0]
 }
 
-// readOnly reports whether a balancer accepts no changes or, with a shared store, would not lead without it.
+// readOnly reports whether a balancer accepts no changes or, with a shared store, declines to be the interim leader.
 func (c *clusterState) readOnly(id core.MemberID) bool {
 	if c.hasStore() && c.declinesInterim(id) {
 		return true

@@ -13,7 +13,7 @@ import (
 // that history from the previous process (Origin.Histories) and from the other balancers.
 
 // Histories is the message in which releases up to 0.3.0 send their histories to balancers that have
-// just become reachable. They cannot be asked for them.
+// just become reachable. Those releases do not answer requests for histories.
 type Histories struct {
 	// For lists the intended recipients. Gossip also delivers a member's last message to processes
 	// that start later, for which it is stale.
@@ -41,8 +41,8 @@ func (w *World) Histories(now mono.Time) (all []moves.History) {
 	return all
 }
 
-// historyWants lists the peers that have become reachable, if a pool has groups. It skips those without a
-// configuration, which have not restored their own history yet.
+// historyWants lists the peers to fetch histories from, if a pool has groups: the peers that have become reachable. It skips
+// peers without a configuration, which have not restored their own history yet.
 func (w *World) historyWants() (wants []catchup.Want) {
 	c := &w.cluster
 	for _, id := range c.balancers {
@@ -55,7 +55,7 @@ func (w *World) historyWants() (wants []catchup.Want) {
 
 // receiveHistories stores a peer's histories for the planners. Only a newly started process accepts
 // the displaced groups. A process that has run longer saw the moves itself, and the peer may have
-// been cut off and mistaken healthy nodes for dead.
+// been cut off and mistaken working nodes for failed ones.
 func (w *World) receiveHistories(now mono.Time, e HistoriesReceived) {
 	from := w.cluster.peers[e.From]
 	if from == nil {

@@ -10,7 +10,7 @@ import (
 )
 
 // A new process sends traffic to nodes that it has not checked yet, so that it can serve at once. In an upgrade, it
-// first inherits the list of unhealthy nodes. Earlier releases hand over none, so it then waits for its own checks.
+// first inherits the list of unhealthy nodes. Earlier releases hand over no list, so the new process then waits for its own checks.
 
 // UnhealthyNode describes a node to the process that replaces this one. Other releases read its JSON.
 type UnhealthyNode struct {
@@ -61,9 +61,12 @@ func (w *World) restoreHealth(now mono.Time, p *pool, n *node, addr string) {
 	n.inherit(now, &u)
 }
 
-// awaitsFirstChecks reads the views, because a result has no effect until it is published.
+// awaitsFirstChecks reports whether the start should wait, because a node has no result of its first check yet. It waits for pools
+// with must_pass, and for all pools if the previous process has handed over no list of unhealthy nodes and no pool has owners.
+// It reads the views, because a result has no effect until it is published.
 func (w *World) awaitsFirstChecks() bool {
-	// The previous process has already saved its rooms, so those that begin during the wait would be forgotten.
+	// Do not wait if a pool has owners: the previous process has already saved its rooms, so rooms that begin during the
+	// wait would be forgotten.
 	checksAll := w.inherited.missing && !slices.ContainsFunc(w.pools, (*pool).hasOwners)
 	return slices.ContainsFunc(w.pools, func(p *pool) bool {
 		// With must_pass, the first clients would all go to the fallback, or to the first node that passes.

@@ -13,11 +13,11 @@ import (
 //
 //  1. The holder of the lease is the interim leader if its writes fail. While no reachable balancer holds the lease,
 //     the usual choice without a store applies (see leader), provided that the store fails for that balancer.
-//  2. It first installs its own unconfirmed proposal, which the store may have committed.
+//  2. The interim leader first installs its own unconfirmed proposal, which the store may have committed.
 //  3. It keeps the term and the voters. Unless it is the only voter, it also keeps the tables with strict owners,
 //     because it would notice a partition only after some seconds.
 //  4. Otherwise it plans like any leader.
-//  5. The next holder of the lease waits until it has stopped, and stores its last tables.
+//  5. The next holder of the lease waits until the interim leader has stopped, and stores that leader's last tables.
 //
 // Both sides of a partition may then make manifests in one term; see stride. A side without a voter waits for the store.
 
@@ -29,8 +29,9 @@ const (
 	leaseStride    = 1000 * majorityStride
 )
 
-// doesWithoutStore reports whether the store fails, and these rules apply. That takes gossip and a reachable voter. Otherwise
-// the holder of the lease may not know of this balancer, and its tables would not replace the interim ones.
+// doesWithoutStore reports whether the store fails, and this balancer may use an interim leader meanwhile. That requires gossip
+// and a reachable voter. Otherwise the holder of the lease may not know of this balancer, and the holder's tables would not
+// replace the interim ones.
 func (c *clusterState) doesWithoutStore() bool {
 	if !c.condition.StoreFails || c.self.ID == "" {
 		return false
@@ -38,7 +39,8 @@ func (c *clusterState) doesWithoutStore() bool {
 	return c.manifest == nil || slices.ContainsFunc(c.manifest.Voters, c.isReachable)
 }
 
-// isInterimLeader applies rule 1.
+// isInterimLeader reports whether this balancer leads while the store fails. The holder of the lease does. If no reachable
+// balancer holds the lease, the leader is chosen as in a cluster without a store (rule 1).
 func (c *clusterState) isInterimLeader(now mono.Time) bool {
 	switch {
 	case !c.doesWithoutStore() || c.manifest == nil:
@@ -53,8 +55,8 @@ func (c *clusterState) isInterimLeader(now mono.Time) bool {
 	return c.leader() == c.self.ID && !c.missesOlderRelease()
 }
 
-// missesOlderRelease reports whether an unreachable balancer might hold the lease without taking strides. Interim tables
-// would replace its own when the partition heals.
+// missesOlderRelease reports whether an unreachable voter runs a release without interim leaders. That voter might hold the lease
+// without taking strides, so interim tables would replace its tables when the partition heals.
 func (c *clusterState) missesOlderRelease() bool {
 	return slices.ContainsFunc(c.manifest.Voters, func(id core.MemberID) bool {
 		p := c.peers[id]
@@ -64,24 +66,27 @@ func (c *clusterState) missesOlderRelease() bool {
 
 func (p *peer) predatesInterim() bool { return p.lists != nil && !p.lists.KnowsInterim }
 
-// declinesInterim reports whether the choice of an interim leader skips a reachable balancer. An older release that has
-// made the current manifest is not skipped, because it does not report whether it still holds the lease.
+// declinesInterim reports whether the choice of an interim leader skips a reachable balancer, because it is shutting down or runs
+// an older release. An older release that has made the current manifest is not skipped, because it does not report whether it
+// still holds the lease.
 func (c *clusterState) declinesInterim(id core.MemberID) bool {
 	p := c.peers[id]
 	return c.isDraining(id) || (p.predatesInterim() && p.member.Incarnation != c.epoch().Leader)
 }
 
-// needsStore reports whether t, which may be nil, may be changed only through the store; see rule 3.
+// needsStore reports whether t may be changed only through the store, because it has strict owners and another balancer may be
+// serving it. An interim leader would notice a partition only after some seconds (rule 3). t may be nil.
 func (c *clusterState) needsStore(t *core.Table) bool {
 	hasOthers := len(c.balancers) > 1 || c.missesVoter()
 	return t != nil && t.Policy.Owner == core.Strict && hasOthers
 }
 
-// leadsFor is like leads, for the pool with table t.
+// leadsFor reports whether this balancer may change the table t: it leads, and t is not frozen.
 func (c *clusterState) leadsFor(now mono.Time, t *core.Table) bool {
 	return c.leads(now) && !c.isFrozen(t)
 }
 
+// isFrozen reports whether this balancer is the interim leader, and must leave t unchanged until the store works again.
 func (c *clusterState) isFrozen(t *core.Table) bool { return c.interim && c.needsStore(t) }
 
 // peerThat returns a reachable balancer with the same store whose State matches, or "".
@@ -97,7 +102,9 @@ func (c *clusterState) peerThat(matches func(*State) bool) core.MemberID {
 func reportsLease(s *State) bool   { return s.Lease }
 func reportsInterim(s *State) bool { return s.Interim }
 
-// adoptUnconfirmed applies rule 2. Otherwise that manifest could return with the store, and undo the interim tables.
+// adoptUnconfirmed queues this balancer's unconfirmed proposal for installation (rule 2). The store may have committed the
+// proposal, which could otherwise return with the store and undo the interim tables. A proposal that changes a table that
+// needs the store stays unconfirmed.
 func (c *clusterState) adoptUnconfirmed(now mono.Time) {
 	u := c.unconfirmed
 	c.proposed = nil
@@ -114,7 +121,8 @@ func (c *clusterState) adoptUnconfirmed(now mono.Time) {
 	c.unconfirmed = nil
 }
 
-// awaitsHandBack applies rule 5.
+// awaitsHandBack reports whether this balancer, as the new holder of the lease, still waits for a peer to stop being the interim
+// leader. The wait lasts at most handBackTimeout (rule 5).
 func (c *clusterState) awaitsHandBack(now mono.Time) bool {
 	until := c.leasedAt.Add(handBackTimeout)
 	if now >= until || c.peerThat(reportsInterim) == "" {
@@ -124,8 +132,8 @@ func (c *clusterState) awaitsHandBack(now mono.Time) bool {
 	return true
 }
 
-// interimUnreachable returns Manifest.Unreachable for an interim manifest. A minority leaves it as it is, so that
-// being cut off is no reason for a manifest.
+// interimUnreachable returns the balancers that an interim manifest lists as unreachable. A minority without the lease keeps the
+// current list, so that being cut off does not by itself cause a new manifest.
 func (c *clusterState) interimUnreachable() []core.MemberID {
 	if c.leaseTerm == 0 && !c.majorityConfirmed() {
 		return c.manifest.Unreachable
@@ -135,7 +143,7 @@ func (c *clusterState) interimUnreachable() []core.MemberID {
 
 // stride returns by how much the sequence number of m grows. An unreachable balancer may be an interim leader, so
 // a side with a better claim takes longer strides, and its tables prevail when the partition heals. Without a store,
-// the term does that.
+// the term decides which tables prevail.
 func (c *clusterState) stride(m *core.Manifest) uint64 {
 	switch {
 	case !c.hasStore() || len(m.Unreachable) == 0:

@@ -6,10 +6,10 @@ import (
 	"roost/internal/core"
 )
 
-// A server that stops gracefully closes its listeners, and keeps its connections. Unlike a full one, it will
-// never admit the rest of a group, so those connections must not hold its groups in place. That does not apply:
+// A server that stops gracefully closes its listeners, and keeps its connections. Unlike a server at its connection limit, it
+// will never admit the rest of a group, so its connections must not hold its groups in place. They still do:
 //
-//   - while it still listens on any port that routes use,
+//   - while the server listens on any port that routes use,
 //   - with moves: when_idle, which promises that a room in use may finish,
 //   - while no other node could take the groups.
 
@@ -24,7 +24,7 @@ func (n *node) canTakeGroups() bool {
 }
 
 // checksTraffic reports whether the health check of n finds out if it listens on the routes' ports. With several
-// such ports, a refused check tries them all.
+// such ports, a check whose connection is refused tries them all.
 func (p *pool) checksTraffic(n *node) bool {
 	if p.healthSettings(n).Kind == core.HealthNone {
 		return false
@@ -32,7 +32,8 @@ func (p *pool) checksTraffic(n *node) bool {
 	return len(p.conf.UsedPorts) == 0 || len(p.conf.RoutedPorts) > 1 || slices.Contains(p.conf.RoutedPorts, p.conf.Health.Port)
 }
 
-// otherAddrs returns core.Target.OtherAddrs for n.
+// otherAddrs returns the addresses of n's other routed ports, which a check tries if its own port refuses the connection. Only
+// a pool with moves and several routed ports has any; see core.Target.OtherAddrs.
 func (p *pool) otherAddrs(n *node) (addrs []string) {
 	if p.mover == nil || len(p.conf.RoutedPorts) < 2 {
 		return nil
@@ -46,8 +47,8 @@ func (p *pool) otherAddrs(n *node) (addrs []string) {
 	return addrs
 }
 
-// requestsShowListeners reports whether only requests can find out if n listens. They do not show which of several ports
-// has refused them.
+// requestsShowListeners reports whether requests, and not checks, show if n listens. That works only with a single routed port,
+// because the outcomes of requests do not record which port has refused a connection.
 func (p *pool) requestsShowListeners(n *node) bool {
 	return !p.checksTraffic(n) && len(p.conf.RoutedPorts) <= 1
 }

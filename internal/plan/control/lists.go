@@ -21,7 +21,7 @@ type Lists struct {
 	OwnListeners []string `json:"OwnListeners,omitempty"`
 	// KnowsScopes is true if the balancer uses only the newest listing of each core.Listing.Scope.
 	KnowsScopes bool `json:"KnowsScopes,omitempty"`
-	// KnowsInterim is true if the balancer follows the rules of interim.go.
+	// KnowsInterim is true if the balancer supports an interim leader while the shared store fails; see interim.go.
 	KnowsInterim bool `json:"KnowsInterim,omitempty"`
 	// AgentNodes holds the nodes that the balancer has received from agents.
 	AgentNodes AgentNodes `json:"AgentNodes,omitempty"`
@@ -167,7 +167,7 @@ func listingFrom(l core.Listing, by core.MemberID) core.Listing {
 // before it reaches the agents again.
 type SavedPeer struct {
 	Member  core.Member `json:"Member"`
-	Leaving bool        `json:"Leaves"` // see State.Leaving
+	Leaving bool        `json:"Leaves"` // the member will not return after it shuts down
 	Lists   Lists       `json:"Lists"`
 
 	Announced []core.Announcement `json:"Announced,omitempty"`
@@ -185,7 +185,7 @@ func (w *World) SavedPeers() (all []SavedPeer) {
 
 // restorePeers restores the lists that the previous process saved. They expire as if their members
 // had become unreachable just now, because those members may have been down for as long as this
-// one.
+// balancer.
 func (c *clusterState) restorePeers(now mono.Time) {
 	for _, f := range c.savedPeers {
 		if f.Member.ID != c.self.ID {

@@ -82,7 +82,7 @@ type Loop struct {
 	world   *World // owned by Run
 	ticks   uint64
 	inbox   chan message
-	results chan core.ProbeResult // apart from inbox, so that they need no allocation
+	results chan core.ProbeResult // probe results; apart from inbox, so that they need no allocation
 	batch   ProbedTogether        // reused by takeResults
 	done    chan struct{}         // closed when Run has returned
 	facts   atomic.Pointer[Facts]

@@ -11,7 +11,7 @@ import (
 
 // The methods in this file read the World on the loop's goroutine, and wait for the result.
 
-// ClusterConfig calls [World.ClusterConfig].
+// ClusterConfig returns the configuration extended by the pools that only other balancers have, and the listings of all members.
 func (l *Loop) ClusterConfig(ctx context.Context) (*core.Config, []core.Listing, error) {
 	type found struct {
 		cfg      *core.Config
@@ -42,32 +42,32 @@ func (l *Loop) InForce(ctx context.Context, c core.Change) (bool, error) {
 	return read(ctx, l, func(w *World) bool { return w.inForce(c) })
 }
 
-// KnowsPeers calls [World.KnowsPeers].
+// KnowsPeers reports whether another balancer is reachable, and all reachable balancers have sent their State.
 func (l *Loop) KnowsPeers(ctx context.Context) (bool, error) {
 	return read(ctx, l, (*World).KnowsPeers)
 }
 
-// UnknownNodes calls [World.UnknownNodes].
+// UnknownNodes returns the nodes of the installed or held tables whose addresses this balancer wants from its peers.
 func (l *Loop) UnknownNodes(ctx context.Context) (NodeNames, error) {
 	return read(ctx, l, (*World).UnknownNodes)
 }
 
-// Lend calls [World.Lend].
+// Lend returns those of the named nodes whose addresses this balancer has, for a peer that lacks them.
 func (l *Loop) Lend(ctx context.Context, names NodeNames) (Addresses, error) {
 	return read(ctx, l, func(w *World) Addresses { return w.Lend(names) })
 }
 
-// ExpiredDrains calls [World.ExpiredDrains] on the loop's goroutine.
+// ExpiredDrains returns the changes that lift the holds of nodes that have been absent for too long; see absences.go.
 func (l *Loop) ExpiredDrains(ctx context.Context) (ExpiredDrains, error) {
 	return read(ctx, l, func(w *World) ExpiredDrains { return w.ExpiredDrains(l.opts.Clock.Now()) })
 }
 
-// IsCutOff calls [World.IsCutOff] on the loop's goroutine.
+// IsCutOff reports whether all nodes are silent here, and another balancer would probably serve better; see [World.IsCutOff].
 func (l *Loop) IsCutOff(ctx context.Context) (bool, error) {
 	return read(ctx, l, func(w *World) bool { return w.IsCutOff(l.opts.Clock.Now()) })
 }
 
-// LacksPins calls [World.LacksPins] on the loop's goroutine.
+// LacksPins reports whether this balancer has started without its state, and still waits for the pins of other balancers.
 func (l *Loop) LacksPins(ctx context.Context) (bool, error) { return read(ctx, l, (*World).LacksPins) }
 
 // Try applies a change to a copy of its pool. Only the copying runs in the loop; the table is built
@@ -86,7 +86,7 @@ func (l *Loop) Histories(ctx context.Context) ([]moves.History, error) {
 	return read(ctx, l, func(w *World) []moves.History { return w.Histories(l.opts.Clock.Now()) })
 }
 
-// UnhealthyNodes returns Origin.Unhealthy for the next process.
+// UnhealthyNodes returns the nodes that this process finds unhealthy, which the next process inherits as Origin.Unhealthy.
 func (l *Loop) UnhealthyNodes(ctx context.Context) ([]UnhealthyNode, error) {
 	return read(ctx, l, func(w *World) []UnhealthyNode { return w.unhealthyNodes(l.opts.Clock.Now()) })
 }
@@ -96,12 +96,12 @@ func (l *Loop) AwaitsFirstChecks(ctx context.Context) (bool, error) {
 	return read(ctx, l, (*World).awaitsFirstChecks)
 }
 
-// MayBeAdmitted calls [World.MayBeAdmitted] on the loop's goroutine.
+// MayBeAdmitted reports whether this balancer may be becoming a voter, so that its shutdown should wait; see [World.MayBeAdmitted].
 func (l *Loop) MayBeAdmitted(ctx context.Context) (bool, error) {
 	return read(ctx, l, (*World).MayBeAdmitted)
 }
 
-// FinalSeat calls [World.FinalSeat] on the loop's goroutine.
+// FinalSeat returns the Seat to save at the end of a shutdown, which may lend this balancer's vote; see [World.FinalSeat].
 func (l *Loop) FinalSeat(ctx context.Context) (Seat, error) {
 	return read(ctx, l, func(w *World) Seat { return w.FinalSeat(l.opts.Clock.Now()) })
 }
