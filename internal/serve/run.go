@@ -25,7 +25,7 @@ const (
 	// during a drain and after an upgrade respectively.
 	logDrainEvery    = 5 * time.Second
 	logUpgradedEvery = time.Hour
-	// firstChecksLimit is how long a silent node may delay a start that waits for health checks.
+	// firstChecksLimit is how long a silent or hanging node may delay a start that waits for health checks.
 	firstChecksLimit = 3 * time.Second
 	firstChecksPoll  = 10 * time.Millisecond
 )

@@ -13,7 +13,7 @@ const (
 	// maxNamed limits the names that get a problem of their own, for each code. An outage of the
 	// authority can affect thousands, and each problem is a series in the metrics.
 	maxNamed = 3
-	// overdueAfter is how long an order may be due before that is a problem. An order takes at most
+	// overdueAfter is how long an order may be due before it is reported as overdue. An order takes at most
 	// three minutes.
 	overdueAfter = 10 * time.Minute
 )

@@ -19,7 +19,7 @@ const (
 	keyLostAfter = 30 * time.Second
 	// Fewer than minSplitKeys may be the endpoints of an application without rooms, such as /ws.
 	minSplitKeys = 3
-	// minSingleUses is the number of keys, hardly any of which has come back, from which that is a remark.
+	// minSingleUses is the number of new keys that a pool needs before it gets the remark that its keys hardly ever repeat.
 	minSingleUses = 100
 )
 

@@ -11,7 +11,7 @@ import (
 	"roost/internal/format/human"
 )
 
-// slowWriter is how long a file may wait for its writer before that is a problem.
+// slowWriter is how long a file may wait for its writer before the wait is reported as a problem.
 const slowWriter = 5 * time.Second
 
 func (f *finder) balancer() {

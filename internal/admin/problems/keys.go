@@ -103,8 +103,8 @@ func (f *finder) newKeys(p *core.PoolStatus, t *Pool) {
 // minSpreadRequests keeps a pool whose traffic has ended from getting the advice to set concurrency.
 const minSpreadRequests = 20
 
-// busyKeys reports a key that fills its own nodes or dominates a full pool, and keys that spread in an idle one. Spreading
-// is right for nodes with one worker, so that is never a warning.
+// busyKeys reports a key that fills its own nodes or dominates a full pool, and keys that spread in an idle pool. Spreading
+// is right for nodes with one worker, so it is only a remark, never a warning.
 func (f *finder) busyKeys(pool core.PoolID, t *Pool) {
 	switch {
 	case t.HeldBack != "":

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// ToleratedErrors is the share of a pool's requests that may fail before that is a problem.
+	// ToleratedErrors is the share of a pool's requests that may fail before the failures are reported as a problem.
 	ToleratedErrors = 0.01
 	// minFailures keeps single errors in a quiet pool from being a problem.
 	minFailures = 3
@@ -46,7 +46,7 @@ func State(n *core.NodeStatus) string {
 	return api.StateHealthy
 }
 
-// Drained counts the nodes that an operator or a source keeps from taking new traffic. That is no
+// Drained counts the nodes that an operator or a source keeps from taking new traffic. A drained node is no
 // problem, but it is easily forgotten.
 func Drained(s *core.Status) (n int) {
 	for i := range s.Pools {
@@ -59,8 +59,8 @@ func Drained(s *core.Status) (n int) {
 	return n
 }
 
-// NotReady counts the pods, containers and instances that their sources report as not ready. That
-// is no problem while the pool has other nodes.
+// NotReady counts the pods, containers and instances that their sources report as not ready. They
+// are no problem while the pool has other nodes.
 func NotReady(s *core.Status) (n int) {
 	for i := range s.Pools {
 		n += len(s.Pools[i].NotReady)
@@ -68,7 +68,7 @@ func NotReady(s *core.Status) (n int) {
 	return n
 }
 
-// WithoutRole counts the unhealthy nodes in pools with health.must_pass.
+// WithoutRole counts the unhealthy nodes in pools with health.must_pass, where such nodes are normal while one node is healthy.
 func WithoutRole(s *core.Status) (n int) {
 	for i := range s.Pools {
 		p := &s.Pools[i]
@@ -199,7 +199,7 @@ func outageCode(p *core.PoolStatus, failed *core.NodeStatus) string {
 	return "all_nodes_drained"
 }
 
-// outage reports a pool in which no node can serve, and returns whether p is one.
+// outage reports a pool in which no node can serve, and returns whether p is such a pool.
 func (f *finder) outage(p *core.PoolStatus) bool {
 	var failed *core.NodeStatus // the last node that failed
 	var drained time.Time
@@ -366,7 +366,7 @@ func (f *finder) nodes(p *core.PoolStatus, withUnhealthy bool) {
 		case n.Via != "":
 			f.warnf("node_relayed", subject, "%s is unreachable from here, so its traffic is relayed through %s%s", node, n.Via, because(n.Reason)).
 				since(n.Since).fix("Check the network between this balancer and %s.", n.Address)
-		case state == api.StateUnhealthy && p.Data.HasKeys(n.ID): // see shards
+		case state == api.StateUnhealthy && p.Data.HasKeys(n.ID): // finder.shards reports this node, because its tenants are refused
 		case state == api.StateDegraded && p.Data != nil:
 			f.warnf("node_degraded", subject, "%s is degraded%s", node, because(n.Reason)).since(n.Since).
 				fix("Check the program at %s. Its keys stay on it.", location(n))

@@ -97,7 +97,7 @@ func (c *Cluster) runCallStream(s *callStream, to core.Member) error {
 	}
 }
 
-// call sends a request and waits for its response. A timeout on a silent stream ends the stream, because
+// call sends a request and waits for its response. A timeout ends the stream if no response has arrived on it meanwhile, because
 // TCP's backoff can outlast a network fault by many seconds.
 func (s *callStream) call(ctx context.Context, request []byte, response <-chan answer) (answer, error) {
 	before := s.responses.Load()

@@ -20,7 +20,7 @@ const (
 	tlsRecord = 22
 	// identifyOnly is the server name in a handshake whose only purpose is to learn the member's name.
 	identifyOnly = "identify"
-	// TCP keep-alive settings. A stream may be idle for days; with these settings a dead peer is
+	// TCP keep-alive settings. A stream may be idle for days; with these settings a silent peer is
 	// detected after a minute.
 	silentAfter = 30 * time.Second
 	silentProbe = 10 * time.Second

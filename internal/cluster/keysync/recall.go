@@ -74,8 +74,8 @@ func (k *Keys) sendByTable(pool core.PoolID, key core.KeyHash) {
 }
 
 // runRecalls handles the waiting requests in rounds until ctx is done. A request cannot join a round
-// that has begun, because its session may be newer than the responses. Rounds overlap, so that a silent
-// peer does not delay the questions to the others.
+// that has begun, because its session may be newer than the responses. Rounds overlap, so that a peer that
+// does not respond does not delay the questions to the others.
 func (k *Keys) runRecalls(ctx context.Context) {
 	var rounds sync.WaitGroup
 	defer rounds.Wait()

@@ -32,7 +32,7 @@ const (
 	// minConns is the lower bound of that limit. A balancer with few clients has spare capacity,
 	// and 50 streams with one request each carry a few thousand requests a second.
 	minConns = 100
-	// maxOwned is a separate allowance for exclusive pools, whose devices have no alternative node
+	// maxOwned is a separate allowance for pools with owners, whose devices have no alternative node
 	// and cannot share connections. Such connections take two descriptors each and may use at most
 	// a quarter of all descriptors.
 	maxOwned, descriptorsPerOwned = 10_000, 8
@@ -65,7 +65,7 @@ type Relay struct {
 
 	mu       sync.Mutex // guards the fields below
 	open     int
-	owned    int // open connections that use the allowance for exclusive pools
+	owned    int // open connections that use the allowance for pools with owners
 	draining bool
 	empty    chan struct{} // closed once draining is set and no connection is open
 

@@ -44,7 +44,7 @@ type Message struct {
 	// NodeStates is sent by the latest process. It lists all nodes that are not in normal use.
 	NodeStates *[]NodeState `json:"rules,omitempty"`
 
-	// Placements accompanies NodeStates. It lists the exclusive pools that have changed.
+	// Placements accompanies NodeStates. It lists the pools with owners that have changed.
 	Placements []Placement `json:"placements,omitempty"`
 
 	// Call and Reply are sent by either process; see [Link.Call].
@@ -65,7 +65,7 @@ type Open struct {
 // OpenPool is a pool for which an older process accepts placements.
 type OpenPool struct {
 	Pool   core.PoolID `json:"pool"`
-	Owners bool        `json:"owners,omitempty"` // the pool is exclusive in the process's table
+	Owners bool        `json:"owners,omitempty"` // the pool has owners in the process's table
 	Table  core.Digest `json:"table"`
 	Stamp  int64       `json:"stamp,omitempty"` // stamp of the placement in effect
 	Moved  uint64      `json:"moved,omitempty"` // connections that the process has moved to another node
@@ -94,7 +94,7 @@ type NodeState struct {
 	Closed bool        `json:"closed,omitempty"` // the node gets no new traffic
 	Cut    bool        `json:"cut,omitempty"`    // its remaining connections are closed
 	CutAt  int64       `json:"cut_at,omitempty"` // when they will be closed, in Unix nanoseconds
-	Dead   bool        `json:"dead,omitempty"`   // the node is unhealthy
+	Dead   bool        `json:"dead,omitempty"`   // the node is unhealthy, despite the field's name; a dead node has Agreed
 	// Lost means that the node's machine is unreachable. The older process closes its connections
 	// to the node, unless it still receives traffic from the node.
 	Lost bool `json:"lost,omitempty"`

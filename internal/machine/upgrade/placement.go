@@ -7,7 +7,7 @@ import (
 	"roost/internal/core"
 )
 
-// In an exclusive pool, an older process needs the current owner of every key, so that its engine
+// In a pool with owners, an older process needs the current owner of every key, so that its engine
 // can find connections that are at the wrong node. The process lists its pools (OpenPool) and
 // receives a Placement whenever one of them changes. Each placement is relative to the previous
 // one. If a placement is not acknowledged, a self-contained one follows.

@@ -143,7 +143,7 @@ func StillOpen(s *core.Snapshot, ls []core.ListenerStatus, census []core.Census)
 		p := &s.Pools[i]
 		before := len(open.Nodes)
 		open.addNodes(p.ID, p.Nodes)
-		if p.HasOwners() || len(open.Nodes) > before { // the latest process may have made the pool exclusive
+		if p.HasOwners() || len(open.Nodes) > before { // the latest process may have given the pool owners
 			open.Pools = append(open.Pools, OpenPool{Pool: p.ID, Owners: p.HasOwners(), Table: p.Table.Digest, Moved: p.Live.Moved.Load()})
 		}
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // A long connection may be waiting on an owner that is unreachable, or that hangs and completes no
-// handshake or upgrade. Once the balancers agree that the owner is unhealthy, the connection is
+// handshake or upgrade. Once the balancers agree that the owner is dead, the connection is
 // sent to the successor without waiting for its timeout.
 
 var errNodeUnhealthy = errors.New("the balancers agree that the node is unhealthy")
@@ -37,7 +37,7 @@ func (l *loop) redialFromDeadOwners(snapshot *core.Snapshot) {
 	}
 }
 
-// awaitedDead returns the unhealthy owners that have attempts in flight, mapped to their pools.
+// awaitedDead returns the dead owners that have attempts in flight, mapped to their pools.
 func awaitedDead(snapshot *core.Snapshot) (dead map[*core.Live]*core.PoolView) {
 	for i := range snapshot.Pools {
 		pool := &snapshot.Pools[i]

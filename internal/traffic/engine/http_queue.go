@@ -78,7 +78,7 @@ const (
 // capacity without any request ending.
 const queueCheckEvery = 50 * time.Millisecond
 
-// enqueue adds a refused exchange to its pool's queue. It returns false if the queue is full.
+// enqueue adds an exchange that has got no node to its pool's queue. It returns false if the queue is full.
 func (l *loop) enqueue(ex *exchange, obstacle core.Obstacle) bool {
 	pool := ex.Pool.Live
 	if int(pool.Waiting.Add(1)) > ex.Pool.Settings.QueueLen && !l.evictFor(ex) {

@@ -88,7 +88,7 @@ type loop struct {
 	waiters    []pendingDial
 	waitersDue bool // a waiter may be able to proceed
 
-	// State for exclusive pools.
+	// State for pools with owners.
 	parkedDials   []pendingDial
 	parked        int           // entries of parkedDials that are still waiting
 	parkedTunnels int           // parked dials that are for long connections

@@ -206,7 +206,7 @@ func (l *loop) closeIdle(conns *idleConns) {
 }
 
 // dropIfSilent closes the connections to a node that has failed a connect, and sends nothing on them either. Sessions and
-// rooms keep using a silent node, and a POST that has been sent on a dead connection is lost, unlike one that is still dialing.
+// rooms keep using a silent node, and a POST that has been sent on a broken connection is lost, unlike one that is still dialing.
 // Call it only for such requests, because the node may have a full accept queue, and then only these connections work.
 func (l *loop) dropIfSilent(conns *idleConns) {
 	until := conns.live.BackoffUntil.Load()

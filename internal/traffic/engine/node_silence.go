@@ -7,7 +7,7 @@ import (
 	"roost/internal/core"
 )
 
-// TCP gives up on a dead machine only after a quarter of an hour. The engine does so sooner, by the evidence of
+// TCP gives up on a silent machine only after a quarter of an hour. The engine does so sooner, by the evidence of
 // each connection: a machine that runs acknowledges data and keep-alive probes, however busy its programs are. That
 // needs no check and no verdict, so it also covers a node that was removed, has another address now, or keeps its keys.
 
@@ -34,7 +34,7 @@ func (l *loop) silence(node *conn) time.Duration {
 	return l.kernel.Silence(socket.fd)
 }
 
-// failIfSilent ends an attempt that waits for the response head from a dead machine, and reports whether it did.
+// failIfSilent ends an attempt that waits for the response head from a silent machine, and reports whether it did.
 func (l *loop) failIfSilent(ex *exchange) bool {
 	limit := maxSilence
 	canRetry := ex.SurvivesDeadConnection()
@@ -52,7 +52,7 @@ func (l *loop) failIfSilent(ex *exchange) bool {
 	return true
 }
 
-// endSilentConns examines a part of each node's long connections, and ends those to a dead machine.
+// endSilentConns examines a part of each node's long connections, and ends those to a silent machine.
 func (l *loop) endSilentConns() {
 	if len(l.longConns) == 0 || l.now < l.nextSilenceCheck {
 		return

@@ -18,10 +18,10 @@ import (
 // Options.TotalMemory, less the memory of the Go runtime and of the sockets themselves.
 // That counts the process's buffers twice, which allows for garbage.
 //
-//   - Above half of the budget, no level or window grows (conn_flow.go). Readers that seem dead time out
+//   - Above half of the budget, no level or window grows (conn_flow.go). Readers that seem to be gone time out
 //     early, unless their send timeout allows long pauses. Nothing is refused yet, so status lists no problem.
 //   - Above the budget, new uploads and downloads with a large Content-Length get a 503. Other requests pass.
-//     Readers that seem dead go until the rest fits, however long their send timeout is.
+//     Readers that seem to be gone are cut off until the rest fits, however long their send timeout is.
 //   - Above 9/8 of it, transfers are reset until they fit: paused ones first, then stalled ones that are unusually
 //     large, then the newest. One whose data is all on its way first gets a second to deliver it.
 
@@ -61,7 +61,7 @@ const (
 
 	// deliveryTime is how long a message may wait for its acknowledgment before its connection can be reset.
 	deliveryTime = time.Second
-	// A reader that takes no data has paused after pausedAfter, and seems dead after goneAfter.
+	// A reader that takes no data has paused after pausedAfter, and seems to be gone after goneAfter.
 	pausedAfter = 5 * time.Second
 	goneAfter   = 30 * time.Second
 	// usualSendTimeout is the default for HTTP.
@@ -197,7 +197,7 @@ func (e *Engine) heldBySockets() int64 {
 	return e.descriptors.open.Load() * emptySocket
 }
 
-// timeOutGoneReaders ends the transfers whose readers seem dead and may not pause for long. It returns their bytes.
+// timeOutGoneReaders ends the transfers whose readers seem to be gone and may not pause for long. It returns their bytes.
 func (l *loop) timeOutGoneReaders() (freed int64) {
 	m := &l.transfers
 	for _, t := range m.watched {

@@ -27,7 +27,7 @@ import (
 //	endTunnel         close both connections and record the tunnel
 
 // tunnel is the state of a tunnel. It may stay open for weeks, unless a TCP listener sets an idle
-// timeout; TCP keep-alive detects a dead peer. An idle tunnel holds no buffer and no pipe.
+// timeout; TCP keep-alive detects a silent peer. An idle tunnel holds no buffer and no pipe.
 //
 // When one side closes, the other is half-closed after the last byte. When one side breaks, the
 // other is reset, so that truncated data is not mistaken for complete.

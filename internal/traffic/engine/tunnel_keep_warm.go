@@ -9,7 +9,7 @@ import (
 )
 
 // A key stays warm on a node for as long as it has a connection there, even for days. So each loop
-// periodically reports the keys of its long connections to the warm tracker, a few at a time. With
+// periodically reports the keys of its long connections to the hit rate tracker, a few at a time. With
 // four million connections on a loop, one pass takes as long as a key stays warm. The same pass
 // keeps the sessions of those connections in use, and those of long requests (http_keep_session.go).
 const (

@@ -69,13 +69,13 @@ type attempts struct {
 	step     core.Step // result of the last attempt
 	status   uint16    // status of the node's response, or 0
 	keyed    bool
-	program  uint8  // see KeyRule.program
-	valueLen uint16 // see value
+	program  uint8  // 1 + the index in Route.Keys of the program that yielded the key; 0 if none did, or it has a URL lookup
+	valueLen uint16 // length of that program's result, which is at the start of scratch
 
 	Sent bool // set by the engine once client data was sent to the node; cleared by Choose
 
 	interims   uint8  // 1xx responses so far; here to fill padding
-	localPlace uint16 // see countLocal
+	localPlace uint16 // the attempt's place among a local service's pending requests, from 1; 0 if it is not counted
 	retryAfter uint32 // milliseconds until a rate limit would admit the request, or a service starts again
 }
 
@@ -178,7 +178,7 @@ func (x *attempts) useValue(value []byte, index int) {
 func (x *attempts) value() []byte { return x.scratch[:x.valueLen] }
 
 // LookedUp takes the result of a URL lookup and makes group the key, unless group is empty. If err
-// is not nil, the right node is unknown, and LookedUp returns the reply to send. It also does so if
+// is not nil, the right node is unknown, and LookedUp returns the reply to send. It also returns a reply if
 // the key is over its rate limit.
 func (x *attempts) LookedUp(group string, err error) (reply LocalReply, ok bool) {
 	if err != nil {
@@ -195,7 +195,7 @@ func (x *attempts) LookedUp(group string, err error) (reply LocalReply, ok bool)
 	return LocalReply{}, true
 }
 
-// choose starts the next attempt.
+// choose starts the next attempt, or returns the reason why it cannot. It skips instances of a local service that cannot start.
 func (x *attempts) choose(rnd uint64, now mono.Time) core.Obstacle {
 	var k *core.Key
 	if x.keyed {

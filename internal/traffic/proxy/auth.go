@@ -12,8 +12,8 @@ import (
 // A request is authenticated after its route has admitted the client, and before anything else uses
 // it. There is usually one check. Routes that cover the request add theirs, and all must pass.
 
-// authentication is the state of that step. It is separate from the exchange, because most requests
-// need none.
+// authentication is the state of a request's checks. It is separate from the exchange, because most requests
+// need no check.
 type authentication struct {
 	checks     []authCheck
 	passed     int // number of checks that have passed
@@ -27,12 +27,12 @@ type authCheck struct {
 	service *core.PoolView // nil for basic auth
 	subject subject
 	reading route.Reading // of the subject's path
-	next    route.Reading // the one after it; set when the subrequest is written
+	next    route.Reading // the reading for the check's next subrequest; set when the subrequest is written
 	copied  bool          // a response has supplied fields for the node
 }
 
 // subject is the URL that the next subrequest of a check describes. If a rewrite leads to a path that
-// the service guards, it must admit both URLs. The client's comes first, so that a login returns to it.
+// the service guards, the service must admit both URLs. The client's URL comes first, so that a login returns there.
 type subject uint8
 
 const (
@@ -107,7 +107,7 @@ func (x *Exchange) NextAuth() *core.Auth {
 }
 
 // Authorization returns the value of the request's Authorization field. It is empty if the field is
-// repeated, because the node might read another one than this proxy.
+// repeated, because the node and this proxy might read different values.
 func (x *Exchange) Authorization() (value string) {
 	for i := range x.head.Fields {
 		if f := &x.head.Fields[i]; equalFold(f.Name.In(x.text), "authorization") {
@@ -125,7 +125,8 @@ func (x *Exchange) appendBasicChallenge(dst []byte) []byte {
 	return append(dst, "\", charset=\"UTF-8\"\r\n"...)
 }
 
-// authenticated continues after the last check. Its results are those of Accept.
+// authenticated continues after the last check: it applies the route's remaining rules, and looks for the key.
+// If ok is false, reply is the response to send.
 func (x *Exchange) authenticated(now mono.Time) (reply LocalReply, ok bool) {
 	x.flags.authenticating = false
 	for _, check := range x.auth.checks {

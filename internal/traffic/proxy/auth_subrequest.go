@@ -111,7 +111,8 @@ func (x *Exchange) appendDescription(dst []byte) []byte {
 	return h1.AppendField(dst, "X-Auth-Request-Redirect", x.Request.Target) // oauth2-proxy returns there after a login
 }
 
-// handleAnswer is HandleResponse for a final response of the service.
+// handleAnswer returns the action for a final response of the authentication service. A 2xx admits the request, and
+// a 101 is invalid. Any other response goes to the client, unless the service was busy and the subrequest is retried.
 func (x *Exchange) handleAnswer(h *h1.Head, text string, now mono.Time) Action {
 	switch {
 	case h.Status == 101:

@@ -14,7 +14,8 @@ func (x *Exchange) awaitsWholeBody() bool {
 	return limit > 0 && x.head.Length <= limit && !x.GRPC()
 }
 
-// bufferBody is the result of a request that has its key. err is the error in the body's framing, if any.
+// bufferBody decides whether a request that has its key must wait for more of its body. The wait ends once the body
+// is complete or cannot be held. err is the error in the body's framing, if any.
 func (x *Exchange) bufferBody(p *BodyPeek, err error, now mono.Time) (PeekResult, LocalReply) {
 	if !x.awaitsWholeBody() {
 		x.flags.buffered = true // a reload must not begin a second peek in the middle of the body

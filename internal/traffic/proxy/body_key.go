@@ -8,9 +8,9 @@ import (
 )
 
 // BodyPeek tracks the part of a request body that is read before a node is chosen. If Next returns NeedBody, the engine
-// calls StartBodyPeek, and then PeekBody until that no longer returns NeedMore. The engine keeps
+// calls StartBodyPeek, and then PeekBody for as long as PeekBody returns NeedMore. The engine keeps
 // the bytes, and later passes them through ReqBody as usual. The peek lasts until the key is found. It lasts
-// until the end of the body if that selects the route (body_route.go), or if the pool buffers it (body_buffer.go).
+// until the end of the body if the body selects the route (body_route.go), or if the pool buffers bodies (body_buffer.go).
 type BodyPeek struct {
 	body    Flow // parses the framing ahead of Exchange.ReqBody
 	scan    route.BodyScan
@@ -18,7 +18,7 @@ type BodyPeek struct {
 	framing int // bytes read that were not payload
 
 	hasTrailers bool
-	outOfMemory bool // see Stop
+	outOfMemory bool // the engine can hold no more of the body; set by Stop
 }
 
 // maxBodyFraming limits the chunk framing in the searched part of a body, which is buffered too.

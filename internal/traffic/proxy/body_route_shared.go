@@ -14,7 +14,7 @@ import (
 	"roost/internal/traffic/route"
 )
 
-// sharedRules is the state of that step.
+// sharedRules records the rate limit and the check that apply to a request before its body has selected the route.
 type sharedRules struct {
 	charged     *core.Route // the route whose limits by client have counted the request, or nil
 	onlyRoute   bool        // no other route is possible

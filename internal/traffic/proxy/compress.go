@@ -37,7 +37,7 @@ func (x *Exchange) compressResponse(dst []byte, statusAt, start int, h *h1.Head,
 	case h.Status == 206, h.Status == 304:
 		return dst
 	case x.ResBody.Body.Framing == h1.ByClose:
-		return dst // the end of a compressed body would claim that this one is complete
+		return dst // the end of a compressed body would claim that the node's body is complete
 	}
 	if dst = x.chooseCoding(dst, start, max(h.Length, x.DeclaredLength) <= 0); x.Coding != compress.Identity {
 		x.ResBody.Chunked = true
@@ -110,8 +110,8 @@ func (x *Exchange) codingRequest() (req compress.Request) {
 
 func (x *Exchange) isGetOrHead() bool { return x.head.Method == h1.GET || x.head.Method == h1.HEAD }
 
-// appendCondition appends a field for which compress.IsCondition is true. A write gets the node's
-// tags on every route, because the client may have read through another one.
+// appendCondition appends a field such as If-Match, with the node's tags in place of the tags of compressed responses.
+// A write gets the node's tags even on a route without compression, because the client may have read through another route.
 func (x *Exchange) appendCondition(dst []byte, name, value string) []byte {
 	if x.isGetOrHead() && !x.compresses() {
 		return h1.AppendField(dst, name, value)

@@ -19,7 +19,7 @@ type DryRun struct {
 	Fault   route.BodyFault // why the body cannot select a route
 
 	Reply  LocalReply   // the result, if it has a status
-	Checks []*core.Auth // those that the request is assumed to pass
+	Checks []*core.Auth // the authentication checks that the request is assumed to pass
 }
 
 // NoHost is the Host field of a dry run whose host is unknown. HTTP/1.1 requires the field.
@@ -86,7 +86,7 @@ func (x *DryRun) pass(auth *core.Auth) (r Result) {
 	return r
 }
 
-// UseRoute replaces the matched route with rt, of which that is a copy with literals in its keys.
+// UseRoute replaces the matched route with its original, rt. The matched route is a copy of rt with literals in its keys.
 func (x *DryRun) UseRoute(rt *core.Route) {
 	x.Record.Route = rt
 	if x.keyed && x.Pool.KeepsSessions() {
@@ -94,7 +94,7 @@ func (x *DryRun) UseRoute(rt *core.Route) {
 	}
 }
 
-// Choose chooses a node without querying other balancers. After a refusal it sets Reply, unless the
+// Choose chooses a node without querying other balancers. If it finds no node, it sets Reply, unless the
 // request would wait.
 func (x *DryRun) Choose(now mono.Time) (r core.Obstacle) {
 	x.Key.Recall = false
@@ -117,8 +117,8 @@ type Findings struct {
 	Scheme       string
 	MustRedirect bool // the listener redirects the request to HTTPS, unless a route names it
 	NewCookie    bool // the request has no key, and gets Roost's cookie
-	OnlySpare    bool // the browser may have withheld that cookie, so the response sets only its spare
-	StaleCookie  bool // the chosen node's response replaces that cookie
+	OnlySpare    bool // the browser may have withheld Roost's cookie, so the response sets only its spare
+	StaleCookie  bool // the chosen node's response replaces Roost's cookie
 	Caching      route.Caching
 	Coding       compress.Coding // of a response that is worth compressing
 }

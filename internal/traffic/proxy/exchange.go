@@ -112,13 +112,13 @@ type flags struct {
 	unacked        bool // the node's machine sends no ACKs, and this was counted against its health
 	oneSubprotocol bool // after Switched, only Subprotocol is offered to nodes
 	declined       bool // after Switched, the node's response was incompatible with our 101
-	probed         bool // see AppendProbe
+	probed         bool // AppendProbe has had its one chance to test whether the client has closed the connection
 	sentAhead      bool // the first byte of the next status line was already sent to the client
 	challenge      bool // the local reply answers an ACME challenge
 	sharedCookie   bool // the route's key is a cookie of Roost's that another pool also sets
 	setsCookie     bool // the response gets Roost's own cookie, whose value is Record.Key
-	cookieWithheld bool // the browser may have that cookie although the request lacks it, so only the spare may be set
-	keyGenerated   bool // the request came without a key, and is to get one
+	cookieWithheld bool // the browser may have Roost's cookie although the request lacks it, so only the spare may be set
+	keyGenerated   bool // the request came without a key, and is to get a cookie as its key
 	routeReplies   bool // the local reply is the route's own Reply
 	revalidated    bool // the response is a 304 for a copy that this proxy has compressed
 	hasAuth        bool // the request needs authentication, and Exchange.auth belongs to it

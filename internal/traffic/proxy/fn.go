@@ -14,7 +14,7 @@ const fnBusyDelay = "15"
 //
 // Under /invoke/, only the server sends a 503. Elsewhere it forwards the function's status and
 // fields, which can equal those of a refusal: both have a call ID, and a function may pass on the
-// refusal of a call that it made. Only an idempotent request can take that risk.
+// refusal of a call that it made. A retry could then run the function twice, so only an idempotent request is retried.
 func (x *Exchange) isFunctionResult(h *h1.Head, text string) bool {
 	if fieldValue(h, text, "fn-call-id") == "" && fieldValue(h, text, "fn_call_id") == "" { // the name under /r/
 		return false

@@ -59,8 +59,8 @@ func (x *Exchange) editRequest(dst []byte, start int) []byte {
 	return x.edit(dst, start, ofListener, ofRoute, route.AnyCaching)
 }
 
-// mayReplace reports whether one of the rules may replace a field of a forwarded head: one of h, or
-// one that this proxy adds. That is rare, and much cheaper to rule out here than in the text.
+// mayReplace reports whether one of the rules may replace a field of a forwarded head: a field of h, or
+// a field that this proxy adds. A replacement is rare, and much cheaper to rule out here than by searching the new head.
 func mayReplace(rules []core.HeaderRule, h *h1.Head, text string) bool {
 	if rules == nil {
 		return false

@@ -74,7 +74,7 @@ func comparePairs(s *core.KeylessSample, in core.KeySource, text, separator stri
 	}
 }
 
-// compareName records a name of the request in s, if it resembles the key more than the earlier ones.
+// compareName records the name of a field, cookie or parameter in s, if it resembles the key's name more than the earlier names do.
 func compareName(s *core.KeylessSample, in core.KeySource, name string) {
 	for i := range s.Route.Keys {
 		for j := range s.Route.Keys[i].Ops {

@@ -62,8 +62,9 @@ const (
 	keyRecallTimeout    = 200 * time.Millisecond
 )
 
-// RecallTimeout returns how long a request with an unknown session waits for a silent balancer. Clients
-// may choose other keys themselves, and all new ones then wait, but a cookie always comes from a node.
+// RecallTimeout returns how long a request with an unknown session waits for a balancer that does not respond.
+// A cookie always comes from a node, so it gets the longer wait. Clients may choose other keys themselves, and
+// every new key of that kind has to wait.
 func (x *Exchange) RecallTimeout() time.Duration {
 	if route.IssuedIn(&x.Record.Route.Keys[x.program-1]) == route.InCookie {
 		return cookieRecallTimeout

@@ -60,7 +60,7 @@ func (x *attempts) hasLimit(byKey bool) bool {
 	return false
 }
 
-// replyAfter returns the reply for a request that would be admitted after wait, unless that is 0.
+// replyAfter returns the reply for a request that would be admitted after wait. If wait is 0, ok is true and there is no reply.
 func (x *attempts) replyAfter(wait time.Duration) (reply LocalReply, ok bool) {
 	if wait == 0 {
 		return LocalReply{}, true

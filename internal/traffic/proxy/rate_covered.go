@@ -30,8 +30,8 @@ func (x *Exchange) applyCovering(s *core.Snapshot, body route.Members, now mono.
 	return x.limitCovered(s, covering, now)
 }
 
-// limitCovered applies the limits of the covering routes. If one of them refuses the request, it counts
-// against none.
+// limitCovered applies the limits of the covering routes. If any limit refuses the request, the request
+// counts against none of the limits.
 func (x *Exchange) limitCovered(s *core.Snapshot, covering []*core.Route, now mono.Time) (reply LocalReply, ok bool) {
 	if x.Rates == nil || x.Rates.Limiter == nil {
 		return LocalReply{}, true

@@ -49,7 +49,7 @@ func (x *Exchange) HandleResponse(h *h1.Head, text string, now mono.Time) Action
 	if h.Seen&loadFields != 0 {
 		x.readLoad(h, text)
 	}
-	if !x.GRPC() { // see end
+	if !x.GRPC() { // a gRPC call may still fail in its trailers, so Exchange.end reports its head
 		pick.HeadArrived(&x.Attempt, x.status, int64(now.Sub(x.began)))
 	} else if x.status == 200 && !blamesServer(x.ResBody.status) {
 		pick.CallBegan(&x.Attempt, int64(now.Sub(x.began)))
@@ -381,7 +381,7 @@ func (x *Exchange) RetryUnacked(s *core.Snapshot, rnd uint64, now mono.Time) (fa
 	}
 	replay := x.replayIfUnacked()
 	if x.Sent && x.Attempt.Via == nil && x.began < x.Attempt.Live.RecoveredAt.Load() {
-		// The node has recovered since the attempt began, so only this connection is dead. A
+		// The node has recovered since the attempt began, so only this connection is broken. A
 		// firewall may have dropped its state.
 		x.Reused = true
 		return core.FaultReset, !x.Answered && replay.Idempotent && replay.Replayable && !replay.EarlyData
@@ -394,7 +394,7 @@ func (x *Exchange) RetryUnacked(s *core.Snapshot, rnd uint64, now mono.Time) (fa
 	return fault, retry
 }
 
-// replayIfUnacked is like replay, for a request that may still reach its node.
+// replayIfUnacked returns the facts that decide whether a request may be sent again although it may still reach its node.
 func (x *Exchange) replayIfUnacked() core.Replay {
 	replay := x.replay()
 	if x.HTTP2() && x.method != h1.GET && x.method != h1.HEAD {

@@ -11,7 +11,7 @@ import (
 )
 
 // useSharedCookie handles a cookie of Roost's that is also the key of another pool. A new value would
-// end the session there, so the value never changes, and each pool remembers its own node for it. The
+// end the session in the other pool, so the value never changes, and each pool remembers its own node for the value. The
 // node in the value counts only if the pool has that node and remembers none.
 //
 // A node that the value does not name is also written to the pool's own cookie, for balancers that do

@@ -37,7 +37,7 @@ type Tunnel struct {
 	tries         uint8
 	methodLen     uint8 // length of the method in packedStrings
 	viaLen        uint8
-	program       uint8 // see KeyRule.program
+	program       uint8 // 1 + the index in route.Keys of the key's program; 0 if the key cannot be looked up again
 	flags         tunnelFlags
 }
 

@@ -125,6 +125,7 @@ func (x *Exchange) handleNodeUpgrade(h *h1.Head, text string, now mono.Time) Act
 	return Drop
 }
 
+// declinedReply returns the reply for a node whose response is incompatible with our own 101. An error keeps the node's status.
 func (x *Exchange) declinedReply() LocalReply {
 	switch {
 	case x.status == 101:

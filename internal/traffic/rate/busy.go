@@ -3,8 +3,8 @@ package rate
 import "time"
 
 // Only busy buckets are reported to peers, so that most clients cause no messages. To find them, each
-// slot runs a second bucket, coolAt, in which requests cost more. A bucket becomes busy when that one
-// is empty, and stays busy until it is full again. It is only an estimate, so concurrent updates may
+// slot runs a second bucket, coolAt, in which requests cost more. A bucket becomes busy when its second bucket
+// is empty, and stays busy until the second bucket is full again. coolAt is only an estimate, so concurrent updates may
 // overwrite each other.
 
 const (

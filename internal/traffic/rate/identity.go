@@ -27,7 +27,7 @@ const ipv4Mark = 0xffff << 32
 const loopback6 = 1
 
 // Client returns the subject for an unmapped address. An IPv6 address counts as its /64, because a
-// single host can use all of that. All clients without an address are one subject.
+// single host can use the whole network. All clients without an address are one subject.
 func Client(addr netip.Addr) Subject {
 	if addr.Is4() {
 		b := addr.As4()

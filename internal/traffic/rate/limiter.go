@@ -9,7 +9,7 @@ import (
 	"roost/internal/core/mono"
 )
 
-// maxSkew is how early a request may take a token. Each event loop caches the time, so without it
+// maxSkew is how early a request may take a token. Each event loop caches the time, so without this allowance
 // the last request of a permitted burst could be refused by a loop whose clock is behind.
 const maxSkew = int64(10 * time.Millisecond)
 
@@ -21,7 +21,7 @@ type Limiter struct {
 	peers   atomic.Int64
 	busy    chan struct{}
 	crowded chan struct{}
-	dry     bool // see ReadOnly
+	dry     bool // Take and Refund change no bucket; set by ReadOnly
 
 	_         [128]byte // avoids false sharing with the fields that every request reads
 	uncounted atomic.Uint64
@@ -58,9 +58,9 @@ func (l *Limiter) SetPeers(n int) { l.peers.Store(int64(n)) }
 // [Sharer.Tick] until the Sharer is idle.
 func (l *Limiter) Busy() <-chan struct{} { return l.busy }
 
-// Take counts a request against those limits of the route whose ByKey equals byKey. If one of them
-// refuses the request, Take counts it against none, and returns the time until all would admit it.
-// Otherwise it returns 0.
+// Take counts a request against those limits of the route whose ByKey equals byKey. If one of those limits
+// refuses the request, Take counts the request against none, and returns the time until all would admit it.
+// Otherwise Take returns 0.
 func (l *Limiter) Take(rt *core.Route, byKey bool, subject Subject, at mono.Time) (wait time.Duration) {
 	now := int64(at)
 	t := l.table.Load()

@@ -6,8 +6,8 @@ import (
 	"roost/internal/core"
 )
 
-// A new bucket takes a vacant slot, and the table grows before those run out. Once it cannot grow, a
-// limit takes slots from limits that hold more, so that each can get an equal share. For that, every
+// A new bucket takes a vacant slot, and the table grows before the vacant slots run out. Once the table cannot grow, a
+// limit takes slots from limits that hold more, so that each can get an equal share. To count the shares, every
 // slot is charged to the account of its limit.
 
 const (

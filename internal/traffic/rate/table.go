@@ -44,13 +44,13 @@ type set [setSlots]slot
 type slot struct {
 	owner   atomic.Uint64 // ID of the bucket; 0 if the slot was never used
 	fullAt  atomic.Int64
-	account atomic.Uint32 // see room.go
+	account atomic.Uint32 // the account of the limit that the slot is charged to; see room.go
 	refused atomic.Uint32 // refusals since the last call of Limiter.Refusals
 
 	// These are used only in a cluster.
 	shared atomic.Bool  // the Sharer tracks the bucket, so the slot must not be reused
 	taken  atomic.Int64 // cost of the requests that the Sharer has not collected yet
-	coolAt atomic.Int64 // see busy.go
+	coolAt atomic.Int64 // a second bucket, which shows whether the bucket is busy enough to report; see busy.go
 }
 
 // bucket refers to the slot that held an ID when it was looked up.

@@ -11,7 +11,7 @@ package route
 // refuses the client replaces the request's route. Other restrictions leave the route unchanged, and
 // the caller gets them from AppendCovering.
 //
-// An earlier route for some clients can exempt them from the first two; see matcher.isExempt.
+// An earlier route for some clients can exempt those clients from the restrictions on spellings; see matcher.isExempt.
 
 import (
 	"net/netip"
@@ -91,16 +91,16 @@ func (s *matcher) stopsAt(rt *core.Route, r *core.Request) bool {
 	return false
 }
 
-// stopsAtSpelling is like stopsAt, for a route whose patterns the path resembles. The route need not have a
-// restriction.
+// stopsAtSpelling applies the restrictions, if any, of a route whose patterns the path resembles, unless an earlier route
+// exempts the client. It reports whether the search ends with rt.
 func (s *matcher) stopsAtSpelling(lv *core.ListenerView, rt *core.Route, c candidate, r *core.Request) bool {
 	stops := Restricts(rt) && !s.isExempt(lv, rt, c, r) && s.matchesBody(lv, rt, c.place, r) && s.stopsAt(rt, r)
 	s.noteExemption(rt)
 	return stops
 }
 
-// checkOtherRoutes returns the route for a request that has matched the route at place. That is the
-// same route, unless another one covers the request and refuses the client.
+// checkOtherRoutes returns the route for a request that has matched the route at place. The result is the
+// matched route, unless another route covers the request and refuses the client.
 func (s *matcher) checkOtherRoutes(lv *core.ListenerView, place uint32, r *core.Request) *core.Route {
 	rt := lv.Routes[place]
 	other := s.checkLaterRoutes(lv, rt, place, r)

@@ -75,9 +75,9 @@ func onlyResembles(m *core.Match, written string) bool {
 	return resemblesAny(m.Paths, written, classify(written))
 }
 
-// GuardsRewritten reports whether a service must also admit the path to which own rewrites r. That is so
-// if the service guards this path of the pool on a route without a rewrite. Otherwise the path is not a
-// URL of the application, and the service's rules for it are meant for another one.
+// GuardsRewritten reports whether a service must also admit the path to which own rewrites r. The service must
+// do so if it guards this path of the pool on a route without a rewrite. Otherwise the path is not a
+// URL of the application, and the service's rules for that path are meant for another application.
 //
 // ok is false if the service would not see that the rewrite changes the text after a semicolon, which a
 // node may drop: /img/a.db; yields /data/a.db if /img/{name} is rewritten to /data/{name}.png.

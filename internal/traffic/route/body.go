@@ -79,7 +79,7 @@ func (b *BodyScan) member(path string) *memberSearch {
 	return nil
 }
 
-// Member implements Members. The result is valid after End, if there is no Fault.
+// Member returns the body's value at path, which must be one of MemberPaths. The result is valid after End, if there is no Fault.
 func (b *BodyScan) Member(path string) Member { return b.member(path).Member }
 
 // MemberPaths returns the paths of the members that b searches for.
@@ -147,13 +147,13 @@ func (b *BodyScan) End() {
 	}
 }
 
-// Fault returns the reason why the body cannot select a route, as soon as that is known.
+// Fault returns the reason why the body cannot select a route, as soon as the scan has found a reason.
 func (b *BodyScan) Fault() BodyFault { return b.scan.fault }
 
 // Open returns the number of parts that the rest of the body may still yield.
 func (b *BodyScan) Open() int { return b.scan.open }
 
-// Value implements core.BodyValues.
+// Value returns the value of a json: or conversation part, or nil if the scan has not found it. It implements core.BodyValues.
 func (b *BodyScan) Value(op *core.KeyOp) []byte {
 	if op.From == core.FromConversation {
 		if b.chat.found {

@@ -110,7 +110,7 @@ next:
 				continue next
 			}
 		}
-		if len(rule.Values) > 0 && equalFold(rule.Name, "host") { // a request must have one
+		if len(rule.Values) > 0 && equalFold(rule.Name, "host") { // a request must have a Host field
 			dst = append(append(dst, f.Request.Host...), "\r\n"...)
 		} else {
 			dst = dst[:line]
@@ -186,7 +186,7 @@ func appendValue(dst []byte, t *core.Template, f *Facts) (_ []byte, ok bool) {
 			dst = AppendAddr(dst, f.Request.Client)
 		case core.FromField: // may be longer than a key, and the parser has checked it
 			dst = append(dst, field(f.Request, op.Index)...)
-		case core.FromURL: // likewise
+		case core.FromURL: // may also be longer than a key, and the parser has checked it
 			dst = append(dst, f.Request.Target...)
 		default:
 			dst = slices.Grow(dst, core.MaxKey)

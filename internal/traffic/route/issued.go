@@ -11,7 +11,7 @@ import (
 type Places uint8
 
 const (
-	InCookie   Places = 1 << iota // the cookie CookieOf
+	InCookie   Places = 1 << iota // the cookie that the key consists of
 	InField                       // the header field with the key's name
 	InLocation                    // the URL in Location
 	InBody                        // the value of BodyName in the first MaxIssued bytes
@@ -24,8 +24,9 @@ const (
 	maxIssuedValue = 512
 )
 
-// MayBeNew returns core.Key.MayBeNew for a key that is issued in places. A cookie always comes from a
-// node. Balancers ask each other about a key that no node can issue only if the setting requires it.
+// MayBeNew reports whether a key that is issued in places may have been chosen by the client, and is recalled from other
+// balancers if it is unknown (core.Key.MayBeNew). A cookie always comes from a node. A key that no node can issue is
+// recalled only if the setting requires it.
 func MayBeNew(places Places, setting core.NewKeys) bool {
 	return places != InCookie && (places != 0 || setting == core.NewKeysByLoad)
 }

@@ -29,7 +29,7 @@ type jsonScan struct {
 	fault   BodyFault      // why the scan has stopped early; meaningful only if there are members
 	chat    *chatSearch    // nil if there is no such search, or it has ended
 	open    int            // searches that have not ended
-	steps   int            // see maxJSONSteps
+	steps   int            // bytes that were parsed one by one; limited by maxJSONSteps
 
 	state  jsonState
 	depth  int    // number of enclosing objects and arrays, without those that are being skipped
@@ -88,7 +88,7 @@ func (s *jsonScan) write(in []byte) {
 			in = in[s.skipSome(in):]
 		case inString:
 			in = in[s.stringPart(in):]
-		case inEscape: // not a step, or their number would depend on where the text was split
+		case inEscape: // not counted in steps, or the count would depend on where the text was split
 			s.escape(in[0])
 			in = in[1:]
 		default:

@@ -81,12 +81,12 @@ type matcher struct {
 	body           Members // nil if there is no body
 	scan           *BodyScan
 
-	form     pathForm      // see formOf
-	covered  bool          // the result for Request.Covered
+	form     pathForm      // of the request's path; unclassified until formOf computes it
+	covered  bool          // a restriction applies although its route is not the first that matches; copied to Request.Covered
 	lists    bool          // the search is for AppendCovering
-	covering []*core.Route // its result
+	covering []*core.Route // the result of AppendCovering or AppendPossible
 
-	exemption *core.Route // the latest route that noteExemption has recorded
+	exemption *core.Route // the latest route that may exempt the client from later restrictions; see isExempt
 
 	rewriter      *core.Route // set in the search for a request that this route has rewritten
 	rewriterPlace uint32      // its index in ListenerView.Routes
@@ -162,7 +162,7 @@ func (s *matcher) try(lv *core.ListenerView, rt *core.Route, c candidate, r *cor
 		clearCaptures(r)
 		return s.stopsAtSpelling(lv, rt, c, r)
 	}
-	if s.mode == collecting && m.JSON != nil && lv.Settings.Restricted { // if rt wins, the conditions of those routes are needed too
+	if s.mode == collecting && m.JSON != nil && lv.Settings.Restricted { // if rt wins, its covering routes need their members too
 		search := *s
 		other := *r
 		search.checkOtherRoutes(lv, c.place, &other)

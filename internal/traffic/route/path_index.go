@@ -212,7 +212,7 @@ type pathCandidates struct {
 	moreVisited map[uint32]bool
 }
 
-// find looks up a normalized path. dotted is as for resembles.
+// find looks up a normalized path. dotted is true if some node could find a dot segment in the path.
 func (c *pathCandidates) find(x *core.PathIndex, path string, dotted bool) {
 	c.patterns = x.Patterns
 	c.walk(x, 0, splitter[string]{rest: path, ambiguous: dotted})

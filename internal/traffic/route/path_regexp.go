@@ -55,8 +55,8 @@ func statesAfter(re *core.PathRegexp, text string) core.StateSet {
 // MatchesRegexp reports whether re matches a part of a normalized path.
 func MatchesRegexp(re *core.PathRegexp, path string) bool { return accepts(statesAfter(re, path)) }
 
-// MatchesAllAfter reports whether re matches every normalized path that begins with prefix. It may miss
-// that for an expression that ends in $.
+// MatchesAllAfter reports whether re matches every normalized path that begins with prefix. It may wrongly
+// return false for an expression that ends in $.
 func MatchesAllAfter(re *core.PathRegexp, prefix string) bool {
 	return hasState(statesAfter(re, prefix), matched)
 }

@@ -6,7 +6,7 @@ package route
 import "roost/internal/core"
 
 // resemblesRegexp reports whether some node could take a normalized path for one that re matches. dotted is
-// as for resembles.
+// true if some node could find a dot segment in the path.
 func resemblesRegexp(re *core.PathRegexp, path string, dotted bool) bool {
 	states := re.Start
 	trimmed := states         // also of the readings that drop the latest slashes and padding

@@ -38,7 +38,7 @@ func RestrictionsAfterRewrites(routes []*core.Route) []*core.Route {
 	return found
 }
 
-// restrictionGroup holds some of a listener's routes for which restrictsNodePaths is true.
+// restrictionGroup holds some of a listener's routes that restrict a part of the paths that nodes get (restrictsNodePaths).
 type restrictionGroup struct {
 	places  []int
 	indexes map[int]*core.PathIndex // of the patterns after cutPatterns, by its depth

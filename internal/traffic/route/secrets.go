@@ -51,7 +51,7 @@ func hasSecretParam[T string | []byte](url T) bool {
 	return false
 }
 
-// decodesToSecret is like namesSecret, for a percent-encoded name.
+// decodesToSecret reports whether a percent-encoded name suggests a credential.
 func decodesToSecret[T string | []byte](raw T) bool {
 	var buf [64]byte
 	name := buf[:0]
@@ -90,7 +90,7 @@ func IsSecretField(name string) bool {
 		slices.ContainsFunc([]string{"key", "sign", "cred", "jwt", "hmac", "pass"}, func(word string) bool { return strings.Contains(name, word) })
 }
 
-// HasSecretCapture reports whether IsSecretSegment is true for any segment.
+// HasSecretCapture reports whether a pattern of the route has a capture whose name suggests a credential. r may be nil.
 func HasSecretCapture(r *core.Route) bool {
 	var checked [core.MaxCaptures]string // the patterns of a long list repeat a few names
 	for n := 0; r != nil && n < len(r.Match.Paths); n++ {
@@ -109,8 +109,8 @@ func HasSecretCapture(r *core.Route) bool {
 	return false
 }
 
-// CapturesSecret reports whether a normalized path matches any of the listener's routes for which
-// HasSecretCapture is true.
+// CapturesSecret reports whether a normalized path matches any of the listener's routes that have
+// a capture whose name suggests a credential.
 func CapturesSecret(lv *core.ListenerView, path string) bool {
 	r := core.Request{Path: path}
 	captures := func(rt *core.Route, c candidate) bool { return matchesPaths(&rt.Match, c, &r) && HasSecretCapture(rt) }

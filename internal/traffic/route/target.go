@@ -198,7 +198,7 @@ func AppendTarget(dst []byte, t *core.Template, m *core.Match, r *core.Request, 
 }
 
 // IsPlainPath reports whether every rewrite of a request's path is safe, so that AppendUnchecked
-// suffices. That holds for most paths.
+// suffices. Most paths are plain.
 func IsPlainPath(r *core.Request) bool {
 	for i, c := range []byte(r.Target) {
 		switch {

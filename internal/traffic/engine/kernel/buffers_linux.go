@@ -107,7 +107,7 @@ func (socketOptions) SocketMemory(fd int32) int {
 }
 
 func (socketOptions) Delivered(fd int32) (int64, time.Duration) {
-	// Data is also sent to a dead peer, and a peer that does not read still acknowledges window probes.
+	// Data is also sent to a peer that is gone, and a peer that does not read still acknowledges window probes.
 	info := tcpInfo(fd)
 	return int64(info.Bytes_acked), time.Duration(max(info.Last_data_sent, info.Last_ack_recv)) * time.Millisecond
 }

@@ -13,12 +13,12 @@ import (
 )
 
 // keepIdle is Go's default TCP keep-alive interval, in seconds. With the default of nine probes, a
-// dead peer is detected after 2.5 minutes. A connection shared by many requests uses sharedProbes
+// silent peer is detected after 2.5 minutes. A connection shared by many requests uses sharedProbes
 // instead, and is closed after 45 s.
 const keepIdle, sharedProbes = 15, 2
 
 // nodeProbeInterval is the interval between unanswered probes of a node, in seconds. It takes nine lost probes
-// to find that machine dead, which lost packets hardly cause.
+// to conclude that the node's machine is gone, and ordinary packet loss hardly causes that many.
 const nodeProbeInterval = 3
 
 // nodeProbes lets the kernel give up no sooner than with its default of nine probes at the interval keepIdle.
@@ -84,7 +84,7 @@ func (to *Target) setOptions(fd int) {
 	}
 }
 
-// SetSharedOptions detects a dead peer sooner, for a connection that many requests share.
+// SetSharedOptions detects a silent peer sooner, for a connection that many requests share.
 func SetSharedOptions(fd int) {
 	setsockopt(fd, unix.IPPROTO_TCP, tcpKeepCount, sharedProbes)
 	setsockopt(fd, unix.IPPROTO_TCP, tcpUnackedLimit, (1+sharedProbes)*keepIdle*unackedSecond)

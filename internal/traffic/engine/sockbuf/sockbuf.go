@@ -66,7 +66,7 @@ type Meter struct {
 // Begun reports whether Begin was called.
 func (m *Meter) Begun() bool { return m.begun }
 
-// AddFirst counts bytes before Begin, and reports whether that is due.
+// AddFirst counts bytes before Begin, and reports whether the socket has carried enough for Begin to be called.
 func (m *Meter) AddFirst(n int) bool {
 	m.add(n)
 	return m.count >= FirstBytes
@@ -79,7 +79,7 @@ func (m *Meter) Begin(now mono.Time) {
 	m.period = uint16(now >> periodBits)
 }
 
-// Add counts bytes, and returns the level that suits the rate. The caller sets Level once it has applied that.
+// Add counts bytes, and returns the level that suits the rate. The caller sets Level once it has applied the result to the socket.
 func (m *Meter) Add(n int, now mono.Time) Level {
 	want := m.Level
 	if period := uint16(now >> periodBits); period != m.period {
