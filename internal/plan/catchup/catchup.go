@@ -1,10 +1,10 @@
 // Package catchup decides when a balancer fetches replicated state, and from which peer.
 //
-// All replicated state takes the same path. A balancer announces its version by gossip. The owner of
-// the state on another balancer compares, and lists what it lacks as [Want]s. A [Schedule] turns those
-// into fetches. The owner merges and saves the response by its own rules, and withdraws the want.
+// All replicated state takes the same path. A balancer announces its version by gossip. On another balancer, the
+// component that holds the state compares the versions, and lists the missing state as [Want]s. A [Schedule] turns the wants
+// into fetches. The component merges and saves the response by its own rules, and withdraws the want.
 //
-// The first peer is asked at once. The next is asked when that fails or takes 100 ms, so that one
+// The first peer is asked at once. The next peer is asked when the first fetch fails or takes 100 ms, so that one
 // broken link delays nothing for long. The pause then doubles, up to 3.2 s.
 //
 // The kinds of state arrive independently, so a table can name a node whose address is still unknown. A
@@ -53,7 +53,7 @@ type Want struct {
 	Subject string          // distinguishes the wants of one kind
 	Version string          // a change makes the want due at once
 	From    []core.MemberID // the peers that have it; any one will do
-	// Once makes one successful fetch meet this version of the want, for an owner that cannot tell.
+	// Once makes one successful fetch meet this version of the want, for a caller that cannot detect when the want is met.
 	// Other wants are fetched until they are withdrawn.
 	Once bool
 }
@@ -116,15 +116,15 @@ func (s *Schedule) Set(kind Kind, wants []Want, now mono.Time) {
 		case j.Version != w.Version:
 			j.renew(now)
 		case slices.ContainsFunc(w.From, func(id core.MemberID) bool { return !slices.Contains(j.From, id) }):
-			j.dueAt = 0 // another peer has it now
+			j.dueAt = 0 // a further peer has the state, so do not wait for the pause
 		}
 		j.Want = w
 		s.jobs = append(s.jobs, j)
 	}
 }
 
-// renew prepares a job for a new version. A balancer that keeps missing versions has been behind
-// since the first.
+// renew prepares a job for a new version. An unmet want keeps its age, because a balancer that keeps missing versions has been
+// behind since the first of them.
 func (j *job) renew(now mono.Time) {
 	if j.satisfied {
 		j.since = now
@@ -135,7 +135,7 @@ func (j *job) renew(now mono.Time) {
 	j.failures = 0
 }
 
-// Due returns the fetches to begin now, and the time at which to call it again. Call it also after
+// Due returns the fetches to begin now, and the time at which to call Due again. Call Due also after
 // Set and Done.
 func (s *Schedule) Due(now mono.Time) (due []Fetch, next mono.Time) {
 	if s.running == nil {

@@ -1,9 +1,9 @@
 // Package health determines a node's health from its probes and from the outcomes of its requests.
 //
-// A dead node always has a Reason. It recovers when its probes succeed or, if it has no probes, on
+// An unhealthy node always has a Reason. It recovers when its probes succeed or, if it has no probes, on
 // probation, but never before its ejection ends. An ejection lasts cfg.Eject, and up to 32 times as
-// long if the node keeps failing. The exceptions are Readmit, NoteService, Passive.NoBackoff, and the first ejection
-// for a failed connection, which ends as soon as probes show that the node accepts connections.
+// long if the node keeps failing. The exceptions are Readmit, ExpireEjection, NoteService, Passive.NoBackoff, and the
+// first ejection for a failed connection, which ends as soon as probes show that the node accepts connections.
 //
 // Times must come from a monotonic clock. Callers must call Tick regularly; otherwise ejections do
 // not end and slow start does not advance.
@@ -67,11 +67,11 @@ type Probe struct {
 // Passive holds the outcomes of a node's requests since the last call of RequestsEnded.
 type Passive struct {
 	ConnectFail, Broken, Errors, Good uint64
-	Aborted                           uint64 // the part of Good that proves nothing; see core.Live
+	Aborted                           uint64 // the part of Good that proves nothing, such as responses that were cut off
 	AtFault                           bool   // the errors are not those of a key or client; package outlier decides
 	NoBackoff                         bool   // an ejection lasts at most cfg.Eject, and its repetitions do not prolong later ones
 	NotListening                      bool   // the last connection has failed because nothing listens
-	Rejected                          bool   // as in core.DialError, for the last connection
+	Rejected                          bool   // the last connection has failed definitely, not by lost packets or the resolver
 	LastReason                        string // cause of a failure, for operators; may be empty
 }
 
@@ -109,7 +109,7 @@ func (n *Node) Probed(cfg *core.HealthSettings, now mono.Time, p Probe) (changed
 // Failing reports whether the last cfg.Fall probes have failed.
 func (n *Node) Failing(cfg *core.HealthSettings) bool { return n.failures >= cfg.Fall }
 
-// Explain returns Reason, and adds that it is past if the node has passed a probe since.
+// Explain returns Reason for operators. If an unhealthy node has passed its last probe, the text adds that the node waits to return.
 func (n *Node) Explain() string {
 	if n.State == core.Unhealthy && n.passes > 0 {
 		return "passes its check, and waits to return after: " + n.Reason
@@ -120,14 +120,14 @@ func (n *Node) Explain() string {
 // RequestsEnded records the request outcomes since the last call and reports whether the verdict or
 // the share changed.
 //
-// A failed connection ejects the node immediately, because nothing is listening. So do cfg.Burst
+// A single failed connection ejects the node immediately. So do cfg.Burst
 // consecutive bad responses, including broken connections, if the node is at fault, and not a key or client.
 // Outcomes within one call are unordered, so errors count as consecutive only
 // across calls without a good response. A node that fails every request is ejected within a call or
 // two.
 func (n *Node) RequestsEnded(cfg *core.HealthSettings, now mono.Time, p Passive) (changed bool) {
 	if n.State == core.Unhealthy {
-		return false // late requests, or those tried in panic, must not extend the ejection
+		return false // late requests, or those sent as a last resort, must not extend the ejection
 	}
 	n.errorsInRow += p.Broken + p.Errors
 	if p.Good > 0 {
@@ -152,14 +152,15 @@ func (n *Node) RequestsEnded(cfg *core.HealthSettings, now mono.Time, p Passive)
 }
 
 // NoteService records the request outcomes of an ejected node. Its sessions and rooms may still use it, as may any
-// request while no node is healthy. Once it has served those for cfg.Eject without a failure, an ejection for silence
-// expires. Others expire only if noHealthyNode is set, because a node that crashes or fails in bursts also serves well in between.
+// request while no node is healthy. Once the node has served requests for cfg.Eject without a failure, an ejection for an
+// unanswered connect expires. Other ejections expire only if noHealthyNode is set, because a node that crashes or fails in bursts
+// also serves well in between.
 func (n *Node) NoteService(cfg *core.HealthSettings, now mono.Time, p Passive, noHealthyNode bool) {
 	mayExpire := n.State == core.Unhealthy && (n.wasSilent || noHealthyNode)
 	switch {
 	case !mayExpire || p.ConnectFail+p.Broken+p.Errors > 0:
 		n.servesSince = 0
-	case p.Good <= p.Aborted: // clients also leave the streams of a dead node
+	case p.Good <= p.Aborted: // clients also leave the streams of a machine that is gone
 	case n.servesSince == 0:
 		n.servesSince = now
 	case now.Sub(n.servesSince) >= cfg.Eject:
@@ -199,7 +200,7 @@ func (n *Node) Tick(cfg *core.HealthSettings, now mono.Time) (changed bool) {
 	return n.changed(cfg, now)
 }
 
-// endEjection returns a dead node to service once its ejection has ended and enough probes have
+// endEjection returns an unhealthy node to service once its ejection has ended and enough probes have
 // succeeded. A node without probes returns on probation.
 func (n *Node) endEjection(cfg *core.HealthSettings, now mono.Time) {
 	if now < n.ejectedUntil {

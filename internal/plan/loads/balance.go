@@ -8,16 +8,17 @@ import (
 
 // A remembered key stays on its node, so an imbalance can last as long as the keys do, for example
 // after a rolling restart. A node that stays far above the others therefore gives up keys, one at a
-// time. Package pick chooses which; see Live.MoveUpTo. Lower start factors cost cache hits in the replay.
+// time. Package pick chooses a key whose body is at most Live.MoveUpTo bytes. Lower start factors cost cache hits in
+// the replay of traces (bench/replay).
 const (
-	// float64(lastingTicks) is the time constant of the load by which an imbalance counts as lasting.
+	// lastingTicks is the time constant of the load by which an imbalance counts as lasting.
 	lastingTicks = 20 * ticksPerSecond
 	// leastGap is the least difference to another node, in requests, at which a move helps.
 	leastGap = 1.5
-	// smallestBound is the size of the keys with which a node begins, in bytes.
+	// smallestBound is the lowest value at which Live.MoveUpTo begins, in bytes, so that small keys move first.
 	smallestBound = 1 << 10
 	// The pause between two moves from a node is closeTicks divided by the difference to the least
-	// loaded node, and at most smoothTicks. Recent loads lag, so faster moves would overshoot.
+	// loaded node, at most smoothTicks, times the number of balancers. Recent loads lag, so faster moves would overshoot.
 	closeTicks = 4 * smoothTicks
 
 	// A node begins to give up keys when its lasting load exceeds the start factors, and ends when its
@@ -78,7 +79,8 @@ func (p *pool) balance() {
 	}
 }
 
-// offerMove updates Live.MoveUpTo. pause is the number of ticks to wait after a move.
+// offerMove lets package pick move one more key off a node that is giving up keys, by making Live.MoveUpTo positive. pick negates
+// the bound when a key has moved. pause is the number of ticks to wait after a move.
 func (s *shedding) offerMove(l *core.Live, pause int) {
 	bound := l.MoveUpTo.Load()
 	switch {

@@ -24,7 +24,7 @@ const (
 // pool is the load of one pool.
 type pool struct {
 	live      *core.PoolLive
-	idle      bool // without requests, further samples would change nothing that keys.Skip does not
+	idle      bool // the pool has no load, so samples may be left out; keys.Skip accounts for them later
 	changed   bool // there is a new view or report since the last sample
 	published bool // the live counters may hold nonzero values
 	sampledAt mono.Time

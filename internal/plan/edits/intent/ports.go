@@ -62,8 +62,8 @@ func missingPort(n *core.Node, pool *core.Pool) string {
 }
 
 // sharePorts merges the ports and public host of all offers for the same node and host; earlier
-// offers win conflicts. A balancer with an older configuration or release that lists the node
-// without them therefore does not hide them.
+// offers win conflicts. The ports and public host therefore survive if a balancer with an older configuration or release
+// lists the node without them.
 func sharePorts(offers []listedNode) {
 	type key struct {
 		id   core.NodeID

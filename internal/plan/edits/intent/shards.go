@@ -6,8 +6,8 @@ import (
 	"roost/internal/core"
 )
 
-// dataPins adapts operators' pins to a pool that keeps data. They may date from before it did. Such a key has been on
-// the first node of its pin.
+// dataPins adapts operators' pins to a pool that keeps data, where a pin names exactly one node. A pin that was set before the pool
+// kept data may name several. Only the first node stays, because the key has been there.
 func (m *merger) dataPins(edited []core.PinIntent) []core.PinIntent {
 	pins := make([]core.PinIntent, 0, len(edited))
 	for _, p := range edited {
@@ -21,8 +21,8 @@ func (m *merger) dataPins(edited []core.PinIntent) []core.PinIntent {
 	return pins
 }
 
-// addAbsent adds a node without an address for each shard and each pinned node that nothing lists. It keeps its
-// place in the table, so its keys are refused and go nowhere else.
+// addAbsent adds a node without an address for each shard and each pinned node that no source lists. Such a node keeps
+// its place in the table, so requests for its keys fail and go nowhere else.
 func (m *merger) addAbsent(edited []core.PinIntent) {
 	in := &m.pool.Intent
 	names := slices.Clone(in.Shards)

@@ -80,7 +80,8 @@ func (m *merger) describeListings(listed []core.Listing) {
 	p.Unready = slices.CompactFunc(p.Unready, func(a, b core.UnreadyNode) bool { return a.Node.ID == b.Node.ID })
 }
 
-// addAwaited adds the awaited nodes, so that they keep their slots and pins, and an operator can take them down.
+// addAwaited adds the nodes that no source offers, but whose groups wait for their return. They then keep their slots and pins,
+// and an operator can take them down.
 func (m *merger) addAwaited(listed []core.Listing) {
 	in := &m.pool.Intent
 	for i := range listed {

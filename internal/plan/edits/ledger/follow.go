@@ -57,9 +57,9 @@ func (l *Ledger) save() {
 	}
 }
 
-// Check takes the revision that a periodic check has found in the store. That differs from the last
-// known one if another process has written, a backup was restored, or a write that reported a failure
-// has succeeded. Check does not wait for a change in progress, which may be the one found.
+// Check takes the revision that a periodic check has found in the store, and reloads the edits if it differs from the last known
+// revision. The two differ if another process has written, a backup was restored, or a write that reported a failure
+// has succeeded. Check does nothing during a change, because that change may have written the revision.
 func (l *Ledger) Check(found uint64) {
 	if !l.mu.TryLock() {
 		return

@@ -42,7 +42,7 @@ type Options struct {
 	Store  Store
 	Shared bool          // other balancers write to the same store
 	Self   core.MemberID // "" if this balancer is not in a cluster
-	// Apply puts edits into effect. After an error, the previous ones still are.
+	// Apply puts edits into effect. After an error, the previous edits stay in effect.
 	Apply func(*core.Edits) error
 	// Writable reports whether this process still owns the store and its copy.
 	Writable func() bool
@@ -57,7 +57,7 @@ type Ledger struct {
 	current atomic.Pointer[core.Edits]
 
 	mu     sync.Mutex  // serializes changes, and guards stored
-	stored *core.Edits // the same as current, unless that could not be saved
+	stored *core.Edits // the same as current, unless the current edits could not be saved
 }
 
 // Open loads the stored edits. Start puts them into effect.
@@ -84,7 +84,7 @@ func (l *Ledger) Edits() *core.Edits { return l.current.Load() }
 // Merges reports whether the balancers have their own stores, and merge their edits.
 func (l *Ledger) Merges() bool { return !l.o.Shared && l.o.Self != "" }
 
-// Wait returns when no write is in progress. No further one begins if Writable is false by then.
+// Wait returns when no write is in progress. No further write begins if Writable is false by then.
 func (l *Ledger) Wait() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -122,7 +122,7 @@ func (l *Ledger) Change(c core.Change, result func(*core.Edits) (*core.Edits, er
 	}
 }
 
-// catchUp applies the edits of a shared store, and reports whether they differ from those in effect.
+// catchUp reloads a shared store if its revision has changed, and reports whether the edits in effect were stale.
 func (l *Ledger) catchUp() (stale bool, err error) {
 	if !l.o.Shared {
 		return false, nil
@@ -135,7 +135,8 @@ func (l *Ledger) catchUp() (stale bool, err error) {
 	return err == nil, err
 }
 
-// mark gives the subjects and the edits that differ new marks. It returns before if there are none.
+// mark returns next with new marks on the subjects, and on the edits that differ from before. It returns before if
+// there is nothing to mark.
 func (l *Ledger) mark(before, next *core.Edits, subjects ...core.EditKey) (*core.Edits, error) {
 	if next == before {
 		if len(subjects) == 0 {
@@ -197,7 +198,7 @@ func (l *Ledger) revert(next *core.Edits, why error) (err error) {
 }
 
 // Mend gives new marks to edits that were made while a clock was far ahead. It returns the edits before
-// and after, which are the same if there were none.
+// and after, which are the same if no mark was too far ahead.
 func (l *Ledger) Mend() (before, after *core.Edits, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -109,8 +109,8 @@ func Mark(prev, next *core.Edits, now int64, self core.MemberID, subjects ...cor
 	return &marked, nil
 }
 
-// expireWithoutPeers drops the expired tombstones of a balancer that no longer merges, or never has. One that had peers
-// keeps the oldest, because they are the likeliest to concern edits that a returning peer still has.
+// expireWithoutPeers drops the expired tombstones of a balancer that no longer merges, or never has. A balancer that had
+// peers keeps the oldest tombstones, because they are the likeliest to concern edits that a returning peer still has.
 func expireWithoutPeers(e *core.Edits, now int64) error {
 	expired := func(wall uint64) bool { return wall+uint64(TombstoneTTL) < startOfDay(now) }
 	if !expired(e.LastMerge) {

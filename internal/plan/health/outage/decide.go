@@ -14,21 +14,24 @@ import (
 // The rule, whose test is the table in docs/guide/health.md:
 //
 //  1. A refusal comes from the node's own machine, and counts at once.
-//  2. Silence counts once it has lasted for minSilence, and the node has missed a check that began after another
-//     node had responded (silence.go). Until then, it moves nothing. After sessionGrace of repeated silences, each counts at once.
-//  3. Sessions leave as soon as a refusal or silence counts. After other failures, they leave when sessionGrace is over.
+//  2. Silence or a hang counts once it has lasted for minSilence, and the node has missed a check that began after another
+//     node had responded (silence.go). Until then, nothing moves, unless the node has kept failing for the grace of sessions.
+//     After sessionGrace of repeated silences, each counts as soon as another node has responded.
+//  3. Sessions leave as soon as a refusal or silence counts. After a hang or errors, they leave when their grace is over.
 //  4. Rooms stay while the node serves their connections, and then for the pool's grace.
-//  5. No grace runs while no other node could take over. When the first one returns, at least returnTime of it is left.
+//  5. No grace runs while no other node could take over. When the first such node returns, at least returnTime of the
+//     grace is left, or all of a shorter grace.
 //     Any node of a higher [Fitness] can take over. For rooms, so can a fallback pool.
-//     Sessions leave a node that accepts connections only for one that is in service.
+//     Sessions leave a node that accepts connections only for a node that is in service.
 //  6. Open connections are closed if the node has lost its sessions or rooms, and responds to nothing for lostAfter.
-//     They are also closed if only rule 5 protects them, and their clients could use a fallback pool.
+//     They are also closed if the node keeps its keys only because no other can take over (rule 5), and their clients could use
+//     a fallback pool.
 //     Whatever the verdict, the engine ends a connection that its machine has long stopped acknowledging.
 
 const (
 	// sessionGrace is how long a node may fail before its sessions move, which logs their users out. It equals the
-	// default of moves.grace. graceAlone applies instead while the other nodes serve their requests, because
-	// another node then helps.
+	// default of moves.grace. graceAlone applies instead if the node's errors stand out and it is not silent, because
+	// a move to another node then helps.
 	sessionGrace = 30 * time.Second
 	graceAlone   = 5 * time.Second
 
@@ -38,7 +41,7 @@ const (
 	// The connections of a crashed node end sooner.
 	fullAfter = 3 * time.Second
 
-	// lostAfter is how long a node must be silent before its connections are closed. Including the checks that
+	// lostAfter is how long a node must be silent or hang before its connections are closed. Including the checks that
 	// detect the failure, that is about 8 s. A network switch reconverges sooner, while TCP would take minutes.
 	lostAfter = 5 * time.Second
 	// lostWithoutHealthyNode replaces lostAfter while no node is healthy. This balancer may itself be cut off,
@@ -109,11 +112,12 @@ func (r *Record) sessions(f *Facts) Tenure {
 	return InGrace
 }
 
-// hasFailedFor reports whether the node has kept failing for a time in which another could have taken over.
+// hasFailedFor reports whether the node has kept failing for d, not counting the time in which no other node could take over.
 func (r *Record) hasFailedFor(d time.Duration, others *Others) bool {
 	return !others.Absent && r.failures.last >= others.endOfGrace(r.failures.first.Add(r.paused), d)
 }
 
+// endOfGrace returns when a grace that began at from is over. After a common outage, the node gets up to returnTime to follow the others.
 func (o *Others) endOfGrace(from mono.Time, grace time.Duration) mono.Time {
 	return max(from.Add(grace), o.BackAt.Add(min(grace, returnTime)))
 }
@@ -156,8 +160,9 @@ func (a *agreement) grace(f *Facts) time.Duration {
 	return max(f.RoomGrace, minRoomGrace)
 }
 
-// respondsToNothing reports whether neither checks nor clients have had a response for long. A node that refuses
-// or fails its checks may be shutting down gracefully, and one that was ejected for errors still works for others.
+// respondsToNothing reports whether neither checks nor clients have had a response for long. Other failures close no connections:
+// a node that refuses connections or answers its checks with errors may be shutting down gracefully, and a node that was ejected
+// for errors still works for other clients.
 func (r *Record) respondsToNothing(f *Facts) bool {
 	after := lostAfter
 	if f.NoHealthyNode {

@@ -36,11 +36,11 @@ type Record struct {
 	failures     run // of checks and requests, with any symptom
 	unseenErrors run // failures as of the last check that passed in spite of the errors of requests
 	missedChecks run // without a response
-	lapses       run // silences with only short gaps between them
+	lapses       run // silences of an unhealthy node, with only short gaps between them; no hangs
 	unanswered   unanswered
 	agreement    agreement
 	passedAt     mono.Time     // of the last check, if it passed
-	reachedAt    mono.Time     // the earliest time at which the last check that connected can have done so
+	reachedAt    mono.Time     // when a check last connected; after a hang, when that check began
 	comparedAt   mono.Time     // of the last call of Compare
 	paused       time.Duration // the part of failures during which no other node could take over
 
@@ -59,7 +59,7 @@ func (r *run) extend(now mono.Time) { *r = run{cmp.Or(r.first, now), now} }
 type Observation struct {
 	At        mono.Time
 	Symptom   Symptom
-	Timeout   time.Duration // the longest time that it can have waited for a response
+	Timeout   time.Duration // the longest time that the check or request can have waited for a response
 	Unhealthy bool          // the node was unhealthy before
 }
 
@@ -94,8 +94,8 @@ func (r *Record) NoteCheck(o Observation, usesTrafficPort bool) {
 	r.lastCheck = o.Symptom
 }
 
-// endFailedChecks records that the check passes again. That usually ends the outage, because requests have failed for
-// the same cause. But if the check has just passed in spite of their errors, it cannot show that those are over.
+// endFailedChecks records that the check passes again. The pass usually ends the outage, because requests have failed for
+// the same cause. But if a recent check passed while requests had errors, a pass cannot show that the errors are over.
 func (r *Record) endFailedChecks(now mono.Time) {
 	unseen := r.unseenErrors
 	isRecent := unseen.first != 0 && now.Sub(unseen.last) <= sessionGrace
@@ -119,7 +119,7 @@ func (r *Record) NoteRequests(o Observation) {
 		if r.lastCheck != Hang { // the kernel accepts raw connections for a hung program
 			r.unanswered = unanswered{}
 		}
-	case o.Symptom == Errors && o.Unhealthy: // they may have begun long ago, and tell nothing new about the cause
+	case o.Symptom == Errors && o.Unhealthy: // the requests may have begun long ago, so the symptom stays
 		r.failures.extend(o.At)
 	default:
 		r.fail(o)
@@ -160,17 +160,17 @@ func (r *Record) end() {
 
 // Findings sums up the reports of all balancers on a node that none of them reaches.
 type Findings struct {
-	Responds bool // its machine responds to some balancer
-	Connects bool // it accepts the connections of some balancer
-	Counts   bool // some balancer's report is more than silence that does not count yet
-	Serving  bool // some balancer has live connections to it
+	Responds bool // some balancer's check gets an error or a refused connection
+	Connects bool // the node accepts the connections of some balancer
+	Counts   bool // some balancer has more evidence than silence or a hang that does not count yet
+	Serving  bool // some balancer has live connections to the node
 }
 
 // agreement is a period during which all balancers find a node unhealthy.
 type agreement struct {
 	since     mono.Time
 	graceFrom mono.Time     // since, or when the node last served connections
-	paused    time.Duration // as in Record, since graceFrom
+	paused    time.Duration // the time since graceFrom during which no other node could take over
 	holds     bool
 	Findings
 }
@@ -238,7 +238,7 @@ func (r *Record) AgreedFitness() Fitness {
 // RejectsChecks reports whether the last check has failed although the node's machine responded.
 func (r *Record) RejectsChecks() bool { return r.lastCheck == Errors || r.lastCheck == Refusal }
 
-// RejectsRequests reports whether the node's last requests have had errors, and slowness does not explain that.
+// RejectsRequests reports whether the node's last requests have had errors, unless its last check hung: the node may then only be slow.
 func (r *Record) RejectsRequests() bool { return r.lastRequests == Errors && r.lastCheck != Hang }
 
 // ReachedAt returns when a check last connected to the node, or 0.

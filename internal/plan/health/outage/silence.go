@@ -7,28 +7,29 @@ import (
 	"roost/internal/core/mono"
 )
 
-// Silence alone does not show whose fault it is. The node may be dead, but it may also pause for a live migration, or
-// this balancer's own link may be down. So silence counts against the node only if it lasts, and has a witness:
-// another node that accepts a connection meanwhile. The silences of a node that flaps add up.
+// Unanswered checks and requests, whether from silence or a hang, do not show whose fault they are. The node's machine may be
+// gone, but it may also pause for a live migration, or this balancer's own link may be down. So an unanswered run counts against
+// the node only if it lasts, and has a witness: another node that accepts a connection meanwhile. The silences of a node that
+// flaps add up, but its hangs do not.
 
 const (
-	// minSilence is the length of a silence that moves nothing.
+	// minSilence is how long silence or a hang must last before it counts against a node that does not flap.
 	minSilence = 3 * time.Second
 	// returnTime is how long after the first node the others may return from a common outage.
 	returnTime = 10 * time.Second
-	// maxLapseGap is how long a node must work before its next silence begins anew.
+	// maxLapseGap is the longest gap between two silences that still add up.
 	maxLapseGap = 15 * time.Second
-	// noticeTime is how long a balancer usually waits before it notices silence.
+	// noticeTime is how long a balancer usually waits before it notices that a response is missing.
 	noticeTime = time.Second
 )
 
 // Others describes the nodes that could take over from a failing one.
 type Others struct {
-	BackAt      mono.Time // when the first one returned after there was none, or 0
-	RespondedAt mono.Time // the latest response from one that is not silent itself, or 0
+	BackAt      mono.Time // when the first such node returned after all were absent, or 0
+	RespondedAt mono.Time // the latest response from such a node that is not silent itself, or 0
 	Absent      bool      // there is no such node
 
-	allSilent      bool // that happens before they are unhealthy, and so Absent
+	allSilent      bool // all such nodes are silent; this shows before they become unhealthy and Absent is set
 	silenceEndedAt mono.Time
 }
 
@@ -45,11 +46,11 @@ func (o *Others) Update(now mono.Time, present, allSilent bool, respondedAt mono
 	o.RespondedAt = respondedAt
 }
 
-// silence is a run of checks and requests without a response. Its times are those at which they were sent, because the node
-// may have returned before their timeouts.
+// unanswered is a run of checks and requests that got no response, because the node is silent or hangs. first and last estimate
+// when they were sent, not when they failed, because the node may have returned before their timeouts.
 type unanswered struct {
 	first, last mono.Time
-	witnessedAt mono.Time // since when it has had a witness, or 0
+	witnessedAt mono.Time // since when the run has had a witness, or 0
 	counts      bool
 }
 
@@ -58,17 +59,18 @@ func (s *unanswered) extend(o Observation) {
 	s.last = max(s.last, o.At.Add(-o.Timeout))
 }
 
-// doubt states whether a node is unhealthy only because of silence. Unlike the silence, it lasts until the node is healthy
-// again, so that all balancers learn of it and choose the same owners.
+// doubt states whether the only evidence against a node is an unanswered run. The doubt outlasts the run until the node is
+// healthy again, so that it reaches all balancers and they choose the same owners.
 type doubt uint8
 
 const (
 	noDoubt doubt = iota
 	inDoubt
-	doubtResolved // the silence has counted
+	doubtResolved // the run has counted, or the node has kept failing for sessionGrace
 )
 
-// Compare decides whether the node's silence counts, and whether its grace runs. Call it after each observation, and after each change of the others.
+// Compare decides whether the node's silence or hang counts against it, and whether its grace runs. Call Compare after each
+// observation, and after each change of the other nodes.
 func (r *Record) Compare(now mono.Time, others *Others, unhealthy bool) {
 	if others.Absent || others.allSilent { // the network may be at fault
 		r.pauseGraces(now)
@@ -89,13 +91,14 @@ func (r *Record) Compare(now mono.Time, others *Others, unhealthy bool) {
 		s.witnessedAt = cmp.Or(s.witnessedAt, now)
 		s.counts = s.counts || s.last >= s.deadline(others) || r.flaps(now)
 	}
-	// A node that responds to some requests, but not to its checks, never has a long silence.
+	// A node that responds to some requests, but not to its checks, never has a long unanswered run.
 	if s.counts || (r.doubt == inDoubt && r.hasFailedFor(sessionGrace, others)) {
 		r.doubt = doubtResolved
 	}
 }
 
-// deadline returns the time from which the node must respond.
+// deadline returns the time from which an unanswered check or request makes the run count. If the run began before the other nodes
+// returned, the node may have shared their outage, and gets returnTime to follow them.
 func (s *unanswered) deadline(others *Others) mono.Time {
 	deadline := max(s.first.Add(minSilence), s.witnessedAt)
 	if backAt := max(others.BackAt, others.silenceEndedAt); s.first < backAt {
@@ -123,7 +126,7 @@ func (r *Record) forgetWitness() {
 	r.doubt = min(r.doubt, inDoubt)
 }
 
-// NoteRelayed records that a peer reaches the node, so that its silence so far is the network's fault.
+// NoteRelayed records that a peer reaches the node. The unanswered run so far is then the network's fault, and begins anew.
 func (r *Record) NoteRelayed(now mono.Time) {
 	if r.unanswered.first != 0 {
 		r.unanswered.first = max(r.unanswered.first, now.Add(-noticeTime))
@@ -136,12 +139,13 @@ func (r *Record) NoteRelayed(now mono.Time) {
 }
 
 // SilenceCounts reports whether the node's machine is silent by its own fault. Some other node then accepts connections.
+// The result is false for a hang, even if the hang counts.
 func (r *Record) SilenceCounts() bool { return r.symptom == Silence && r.unanswered.counts }
 
 // UnansweredSince returns since when no check or request has had a response, or 0.
 func (r *Record) UnansweredSince() mono.Time { return r.unanswered.first }
 
-// InDoubt reports whether the only evidence against the node is silence that has not counted.
+// InDoubt reports whether the only evidence against the node is silence or a hang that does not count yet.
 func (r *Record) InDoubt() bool { return r.doubt == inDoubt }
 
 // IsUnanswered reports whether the node has lately failed to respond.
@@ -149,8 +153,8 @@ func (r *Record) IsUnanswered(now mono.Time) bool {
 	return r.unanswered.first != 0 && now.Sub(r.failures.last) < sessionGrace
 }
 
-// NeedsChecks reports whether further checks of the node would decide whether its silence counts.
+// NeedsChecks reports whether further checks of the node would decide whether its silence or hang counts.
 func (r *Record) NeedsChecks() bool { return r.unanswered.first != 0 && !r.unanswered.counts }
 
-// NeedsWitness reports whether that also takes a check of another node.
+// NeedsWitness reports whether another node must be checked too, because the unanswered run cannot count without a witness.
 func (r *Record) NeedsWitness() bool { return r.NeedsChecks() && r.unanswered.witnessedAt == 0 }

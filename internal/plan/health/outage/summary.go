@@ -7,13 +7,13 @@ import (
 )
 
 // Summary passes a Record on to the process that replaces this one, so that a node does not regain the sessions
-// that it has lost. Silence that has not counted yet begins anew, and so does the grace of rooms. Other releases
+// that it has lost. Silence or a hang that does not count yet begins anew, and so does the grace of rooms. Other releases
 // read its JSON, so the values of Symptom must not change.
 type Summary struct {
 	Symptom       Symptom       `json:"symptom"`
 	LastCheck     Symptom       `json:"last_check"`
 	GraceUsed     time.Duration `json:"grace_used"`
-	SilenceCounts bool          `json:"silence_counts"`
+	SilenceCounts bool          `json:"silence_counts"` // also set for a hang that counts
 }
 
 // Summarize returns the summary of r.

@@ -41,8 +41,8 @@ func (b *budget) count(n *Node, delta int) {
 
 func (b *budget) allowsSuspect() bool { return b.suspects < (b.usable-b.ejected)/2 }
 
-// MayEject reports whether n may be ejected for its responses. An ejection goes before a
-// suspicion, which the next Judge ends if there are then too many.
+// MayEject reports whether n may be ejected for its responses. Ejections take precedence over
+// suspicions: if too many nodes are suspect afterwards, the next Judge restores the shares of some.
 func (p *Pool) MayEject(n *Node, now mono.Time) bool {
 	b := &p.budget
 	return !p.Needs(n, now) && b.ejected < max(1, min(b.all/3, b.usable-1))

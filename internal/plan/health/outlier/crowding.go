@@ -8,10 +8,10 @@ import (
 	"roost/internal/core/mono"
 )
 
-// A node that fails some requests still serves the others, and without it the remaining nodes may collapse.
-// A pool is crowded while those cannot keep up:
+// A node that fails some requests still serves the rest, and without it the remaining nodes may collapse.
+// A pool is crowded while the remaining nodes cannot keep up:
 //
-//  1. They have a backlog: clearly more requests than usual. Open streams and steady batch jobs are none.
+//  1. They have a backlog: clearly more requests than usual. Open streams and steady batch jobs are no backlog.
 //  2. Most of them have a queue, which has doubled the response times.
 //
 // The pool then needs its failing nodes, except for one that fails everything, which adds no capacity. Such a
@@ -83,9 +83,9 @@ func (n *Node) noteDelay(lag float32) {
 // errorRun holds a node's errors since its last good response.
 type errorRun struct {
 	count       int32
-	paced       bool // see Node.Paced
+	paced       bool // the node gets only single requests, because it seems broken while the pool is crowded
 	first, last mono.Time
-	took        time.Duration // until the last error
+	took        time.Duration // how long the last failed request took
 	left        core.KeySet   // sessions that have failed here, and moved to another node
 	sessions    *core.KeyList // the latest sessions that have had these errors
 }
@@ -118,6 +118,6 @@ func (p *Pool) Needs(n *Node, now mono.Time) bool {
 	case run.count < brokenAfter:
 		return true
 	}
-	// It may have recovered. The pauses between tries grow with the length of the fault.
+	// The node fails everything, but may have recovered since its last error. The pauses between tries grow with the length of the fault.
 	return now.Sub(run.last) >= max(stepEvery, run.last.Sub(run.first)/2)
 }

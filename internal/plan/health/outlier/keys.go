@@ -32,13 +32,13 @@ type keyMemory struct {
 
 type keyFacts struct {
 	servedBy, failedAt uint64 // sets of observed.bit
-	slowAt             *Node  // of the last response, if that was slow
-	errorAt            *Node  // of the last response, if that was an error
-	triedFrom          *Node  // of the last keyTrial
+	slowAt             *Node  // the node of the key's last response, if the response was slow
+	errorAt            *Node  // the node of the key's last response, if the response was an error
+	triedFrom          *Node  // the node that the key left for its last keyTrial
 
 	usual     float32
 	learnedAt mono.Time
-	origin    *Node // the node on which usual depends; nil once another has confirmed or corrected it
+	origin    *Node // the node on which usual depends; nil once another node has confirmed or corrected usual
 	repeated  bool  // origin has served the key twice, so usual is no cold start
 
 	failures, requests uint8 // since the first failure

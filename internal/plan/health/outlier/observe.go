@@ -21,19 +21,19 @@ func levelOf(d time.Duration) float32 { return float32(math.Log2(float64(d.Milli
 type observed struct {
 	bit        uint64      // stands for the node in keyFacts
 	taken      [2]tally    // since the last Judge, by kind
-	relapses   int         // errors since then that do not count against the node, but are not those of a broken key
+	relapses   int         // repeated errors since the last Judge that count neither against the node nor as a broken key's
 	lag        mean        // levels above the usual ones, since the last step
 	inFlight   float32     // at the last Collect
 	level      float32     // follows the median of the good responses; 0 if there was none
 	unanswered float32     // the recent part of requests without a good response, also of keys that do not count
 	delayedRun uint8       // responses since the last one that was not delayed, at most queueRun
 	slowResult core.Result // of the last slow request
-	slowAt     mono.Time   // its time
+	slowAt     mono.Time   // when the last slow request was observed
 
 	served     recentKeys
 	errorRun   errorRun
 	failedKeys core.KeySet // since the last good response
-	sources    core.KeySet // those keys, or their clients if they have never succeeded: a client can invent keys
+	sources    core.KeySet // failedKeys, with the client in place of a key that has never succeeded: a client can invent keys
 	sentAt     *[core.SentSlots]mono.Time
 }
 
@@ -124,6 +124,8 @@ func (p *Pool) observe(n *Node, s core.Sample, now mono.Time) {
 	p.keys.put(s.Key, key)
 }
 
+// observeError records a failed request. A key counts against a node only once until it has done well again, so that a
+// single broken key cannot make the node suspect. Requests without a key always count.
 func (p *Pool) observeError(n *Node, s core.Sample, key *keyFacts) {
 	if key.failedAt&n.bit == 0 || s.Key == 0 {
 		n.taken[failed].bad++
@@ -185,7 +187,7 @@ func (p *Pool) observeTime(n *Node, s core.Sample, key *keyFacts, now mono.Time)
 		n.slowAt = now
 	case isSlow, !responded:
 		return false // a cold start, or an impatient client
-	case p.isFarAboveTypical(level) && key.origin != nil && s.Key != 0: // usual for the key, but no other node has confirmed that
+	case p.isFarAboveTypical(level) && key.origin != nil && s.Key != 0: // usual for the key, but only at one node so far
 		n.slowTrial.noteUnexplained(s.Key, warm)
 		return false
 	default:

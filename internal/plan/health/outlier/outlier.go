@@ -32,7 +32,7 @@ const (
 const (
 	// minBad is the number of bad responses that a verdict takes, unless Pool.Burst is higher.
 	minBad = 5
-	// These parts of a node's responses must be bad. Some are slow at any busy node.
+	// At least these parts of a node's responses must be bad. The part is larger for slowness, because any busy node has slow responses.
 	minFailedPart = 1.0 / 7
 	minSlowPart   = 0.5
 	// The surprise must be higher for slowness, because one queue delays many responses. Both bounds rise with
@@ -59,7 +59,7 @@ const (
 // Pool compares the nodes of one pool. The zero value is ready for use.
 type Pool struct {
 	Burst int           // health.burst
-	Rest  time.Duration // the first time for which a failing node gets no keys
+	Rest  time.Duration // the length of a failing node's first rest, in which it gets no keys
 	// IgnoreSlow is set for conversations, whose times depend on the prompts ahead of them.
 	IgnoreSlow bool
 	// KeysStay is set for remembered sessions, which do not return to a node that they have left.
@@ -71,7 +71,7 @@ type Pool struct {
 	served    recentKeys
 	nodesSeen uint
 	typical   float32    // the level below which most keys of most nodes respond
-	noise     [2]float64 // by kind
+	noise     [2]float64 // the number of runs that have ended within about noiseTime, by kind
 	steppedAt mono.Time
 	budget    budget
 	crowding  crowding
@@ -97,15 +97,15 @@ type Node struct {
 	wasOut    bool
 	failing   bool // its errors stand out
 	state     state
-	rests     uint8            // recent ones, at most maxDoublings
+	rests     uint8            // the number of recent rests, at most maxDoublings
 	cut       uint32           // fullShare minus the share
-	avoids    core.AvoidedKeys // the keys of those keyTrials that go on
+	avoids    core.AvoidedKeys // the keys that are being tried on other nodes
 	changedAt mono.Time        // time of the share's last change
 	restUntil mono.Time
 
 	observed
 	scores    [2]score
-	keyTrials *keyTrials // nil until the first one, which most nodes never have
+	keyTrials *keyTrials // nil until the first trial of a key, which most nodes never have
 	slowTrial slowTrial
 }
 
@@ -126,7 +126,8 @@ func (n *Node) Steady() bool {
 // FailsAlone reports whether the node's errors stand out from those of the other nodes.
 func (n *Node) FailsAlone() bool { return n.failing }
 
-// FailingSessions returns the sessions that have had a node's consecutive errors, or nil unless there are several, with Burst errors.
+// FailingSessions returns the sessions that have had a node's consecutive errors. It returns nil unless there are at least
+// Burst such errors, from several sources.
 func (p *Pool) FailingSessions(n *Node) *core.KeyList {
 	run := &n.errorRun
 	isBurst := p.Burst > 0 && int(run.count) >= p.Burst
@@ -136,9 +137,9 @@ func (p *Pool) FailingSessions(n *Node) *core.KeyList {
 	return run.sessions
 }
 
-// AtFault reports whether a node's consecutive errors are its own fault. Without a comparison with other
-// nodes, that takes Burst sources of errors, or more than the keys that it spares. A single source suffices
-// only if the pool has no other key.
+// AtFault reports whether a node's consecutive errors are its own fault. Unless its errors stand out from those of the other
+// nodes, they must have Burst sources (keys or clients), or more sources than the node has recent keys without errors.
+// A single source suffices only if the pool has no other key.
 func (p *Pool) AtFault(n *Node) bool {
 	sources := min(n.sources.Len(), n.failedKeys.Len())
 	switch {
@@ -173,7 +174,8 @@ func (p *Pool) Judge(nodes []*Node, now mono.Time) {
 // isModel reports whether other nodes are compared with n.
 func (n *Node) isModel() bool { return !n.Out && !n.Suspect() }
 
-// asModel returns the responses with which other nodes are compared. Relapses show how common errors are.
+// asModel returns the responses of n with which other nodes are compared. They include relapses, which do not count against n
+// but show how common errors are.
 func (n *Node) asModel(kind int) tally {
 	switch {
 	case !n.isModel():
@@ -201,6 +203,7 @@ func (p *Pool) addToScores(nodes []*Node, now mono.Time) {
 	}
 }
 
+// standsOut reports whether a node's run of one kind has enough bad responses, and is too unlikely to be chance.
 func (p *Pool) standsOut(n *Node, kind, bad int, surprise float64) bool {
 	s := &n.scores[kind]
 	return s.own.bad >= bad && s.surprise() >= surprise+math.Log1p(p.noise[kind])
@@ -220,7 +223,7 @@ func (p *Pool) decide(n *Node, maySuspect bool, now mono.Time) {
 			n.setShare(fullShare, now)
 		}
 	case n.state == resting && !needsRest:
-		p.endRest(n, now) // so that another rest takes a new error
+		p.endRest(n, now) // lowers the score, so that the node rests again only after a new error
 		n.setShare(fullShare, now)
 	case n.state == resting:
 	case needsRest:
@@ -276,8 +279,8 @@ func (n *Node) describe(kind int, what string) string {
 	return fmt.Sprintf("%d of its last %d requests %s, against %d of %d at other nodes", s.own.bad, s.own.all(), what, s.others.bad, s.others.all())
 }
 
-// endRest lets a node return that has rested or was out of service. If it was failing, an early error makes
-// it so again.
+// endRest lets a node return that has rested or was out of service. A node that was failing returns on probation:
+// one early error can make it fail again.
 func (p *Pool) endRest(n *Node, now mono.Time) {
 	if n.failing {
 		n.scores[failed].own = tally{bad: p.minErrors() - 1, good: probation}

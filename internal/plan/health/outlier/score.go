@@ -31,7 +31,8 @@ type score struct {
 	began       mono.Time
 }
 
-// add extends the run, and reports whether that has ended it. least is the smallest part of bad responses.
+// add extends the run, and reports whether the new responses have ended it. The run ends when the node's part of bad
+// responses falls below least, or below worseBy times that of the other nodes.
 func (s *score) add(own, others tally, least float64, now mono.Time) (ended bool) {
 	if s.own.bad == 0 {
 		if own.bad == 0 {

@@ -12,8 +12,8 @@ import (
 
 const (
 	// A key is tried elsewhere after triedAfter failures, if its node has lately left minUnanswered of about
-	// recentRequests requests without a good response. From allUnanswered, which takes five in a row, a key
-	// that waits in vain needs one less.
+	// recentRequests requests without a good response. Once that part reaches allUnanswered, which takes five such requests
+	// in a row, a key that waits in vain needs one failure less.
 	triedAfter     = 3
 	allUnanswered  = 0.45
 	minUnanswered  = 0.25
@@ -24,7 +24,7 @@ const (
 // keyTrial finds out whether a node or one key fails, by sending that key to its next home. A node with few
 // keys has no other evidence.
 type keyTrial struct {
-	until  mono.Time // neither the key nor this place has another trial before
+	until  mono.Time // the trial's end; until then, neither the key nor this entry gets another trial
 	key    keyload.Tag
 	left   uint8 // successes that the key still needs
 	errors bool  // the key had errors, which have yet to count against the node
@@ -74,8 +74,8 @@ func (key *keyFacts) trialOutside(n *Node, tag keyload.Tag) int {
 	return slices.Index(key.triedFrom.avoids[:], tag)
 }
 
-// passKeyTrial counts a success of a key that n avoids. After as many as it had requests there, its errors
-// count against n, unless n serves its other keys well.
+// passKeyTrial counts a success of a key that n avoids. Once the key has had as many successes elsewhere as it had requests
+// at n since its first failure, its errors count against n, unless n serves its other keys well.
 func (p *Pool) passKeyTrial(n *Node, trial int) {
 	t := &n.keyTrials[trial]
 	t.left = max(t.left, 1) - 1
@@ -105,8 +105,8 @@ const (
 	slowTrialMargin = 2
 )
 
-// slowTrial finds out whether a node that has been slow from the start, or its keys are slow, by sending some
-// of the keys to other nodes.
+// slowTrial sends some keys of a node that has been slow from the start to other nodes, to find out whether the node
+// or its keys are slow.
 type slowTrial struct {
 	// These keys have been at the node since countedFrom. Unexplained ones are slow, and were never quick.
 	unexplained, quickKeys core.KeySet

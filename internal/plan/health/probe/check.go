@@ -391,8 +391,8 @@ type noAnswerError string
 
 func (s noAnswerError) Error() string { return string(s) }
 
-// machineAnswered reports whether a failed probe reached the node's machine. If so, the network
-// works, and one balancer's report is enough to declare the node dead.
+// machineAnswered reports whether a failed probe got an answer from the node's machine, such as an error or a refused connection.
+// A hang is no answer. An answer shows that the network works, so the failure needs no confirmation by a second balancer.
 func machineAnswered(err error) bool {
 	if _, quiet := errors.AsType[noAnswerError](err); quiet {
 		return false
@@ -406,7 +406,7 @@ func machineAnswered(err error) bool {
 }
 
 // isLocal reports whether err is a resource failure on this machine. Such an error is no evidence
-// about the node, and must not make all nodes look dead.
+// about the node, and must not make all nodes unhealthy.
 func isLocal(err error) bool {
 	for _, e := range [...]syscall.Errno{syscall.EMFILE, syscall.ENFILE, syscall.ENOBUFS, syscall.ENOMEM,
 		syscall.EADDRNOTAVAIL} {

@@ -22,7 +22,7 @@ const (
 )
 
 // sendRequest sends the request of an HTTP check on a new connection. reset is the error with which the node has already
-// closed that, if any.
+// closed the connection, if any.
 func (c *connector) sendRequest(ctx context.Context, k *plainProbe, reset error) progress {
 	t := &k.schedule.target
 	if k.request, k.err = c.prober.newRequest(t); k.err != nil {
@@ -43,7 +43,8 @@ func (c *connector) sendRequest(ctx context.Context, k *plainProbe, reset error)
 	return waiting
 }
 
-// readResponse judges a response that has begun to arrive. Most arrive whole. For the others, a goroutine starts again.
+// readResponse judges a response that has begun to arrive. Most responses arrive whole. An incomplete or large response is
+// handed to a goroutine, which parses it again from the start.
 func (c *connector) readResponse(ctx context.Context, k *plainProbe) progress {
 	c.arrived = arrivedBytes{socket: k.socket, read: c.arrived.read[:0]}
 	k.judge(ctx, &c.arrived, &c.reader)

@@ -51,7 +51,7 @@ type plainProbe struct {
 	deadline mono.Time
 	request  *http.Request // nil until it has been sent
 
-	// The outcome, as from Prober.check.
+	// The outcome: the fraction of its memory that the node reports as used, and the reason for a failure.
 	memory float64
 	err    error
 }
@@ -89,7 +89,7 @@ func plainAddress(t *core.Target) (_ netip.AddrPort, ok bool) {
 	return netip.AddrPortFrom(ip, addr.Port()), err == nil && !isSpecial
 }
 
-// add takes the probe of s if it can, and reports whether it has. The probe begins with the next flush.
+// add queues the probe of s, and reports false if the connector cannot run it. The probe begins with the next flush.
 func (c *connector) add(s *schedule) bool {
 	addr, ok := plainAddress(&s.target)
 	if !ok || !c.open() {
@@ -278,7 +278,7 @@ func (c *connector) reportEnded(ctx context.Context) {
 	}
 }
 
-// report passes on the outcome of a probe, unless that was canceled, and has the next one planned.
+// report passes on the outcome of a probe, unless the probe was canceled, and schedules the target's next probe.
 func (c *connector) report(ctx context.Context, k *plainProbe) {
 	s := k.schedule
 	if ctx.Err() == nil && !s.canceled.Load() {

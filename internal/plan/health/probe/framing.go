@@ -30,15 +30,16 @@ type handshakeError struct {
 
 func (e handshakeError) Unwrap() error { return e.error }
 
-// check probes t once. The error explains a failure to operators. For memory, see core.ProbeResult.
+// check probes t once. The error explains a failure to operators. memory is the fraction of its memory that the node
+// reports as used, or 0.
 //
 // A separate port may or may not expect the pool's PROXY header and TLS. If it rejects the framing
-// in last, check tries the others within the same timeout, and stores the accepted one in last.
+// in last, check tries the other framings within the same timeout, and stores the accepted framing in last.
 func (p *Prober) check(ctx context.Context, t *core.Target, last *Dialect) (memory float64, failure error) {
 	ctx, cancel := context.WithTimeout(ctx, t.Settings.Timeout)
 	defer cancel()
 	hasTLS := false                                 // the port responded with TLS, which rules out cleartext
-	needsProof := t.Settings.Kind == core.HealthTCP // without TLS it always passes, so a mere close is not enough
+	needsProof := t.Settings.Kind == core.HealthTCP // a TCP check without TLS always passes, so a mere close must not turn TLS off
 	for i, f := range [...]framing{last.framing, {}, {noProxy: true}, {noTLS: true}, {noProxy: true, noTLS: true}} {
 		if i > 0 && (f == last.framing || (f.noProxy && t.Settings.SendProxy == 0) || (f.noTLS && (t.Settings.TLS == nil || hasTLS || needsProof))) {
 			continue

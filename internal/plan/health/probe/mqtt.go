@@ -14,18 +14,18 @@ import (
 // No single CONNECT suits every broker:
 //
 //	broker      mqttWithoutID                      mqttLogin
-//	most        refuse it at once                  accept or refuse it at once
-//	RabbitMQ    refuses it at once                 refuses it after 3 s
+//	most        reject it at once                  accept or reject it at once
+//	RabbitMQ    rejects it at once                 rejects it after 3 s
 //	NanoMQ      accepts it, and keeps a session    accepts it at once
-//	MQTTnet     closes without a CONNACK           accepts or refuses it at once
+//	MQTTnet     closes without a CONNACK           accepts or rejects it at once
 //
 // If NanoMQ requires passwords, it closes without a CONNACK for both, and still keeps the session.
 //
-// A check prefers mqttWithoutID, which reaches no login backend. A node that does not refuse it gets mqttLogin.
+// A check prefers mqttWithoutID, which reaches no login backend. A node that does not reject that packet gets mqttLogin.
 
 // MQTT 3.1.1 packets, which MQTT 5 brokers also accept.
 const (
-	// mqttWithoutID has an empty client ID and no clean session, which a broker must refuse with a
+	// mqttWithoutID has an empty client ID and no clean session, which a broker must reject with a
 	// CONNACK (MQTT-3.1.3-8).
 	mqttWithoutID = "\x10\x0c" + "\x00\x04MQTT\x04" + "\x00" + "\x00\x3c" + "\x00\x00"
 	// mqttLogin requests a clean session. It is followed by a client ID of 23 letters and digits, the
@@ -46,8 +46,8 @@ type mqttDialect struct {
 	closedLogins uint // times that the broker has closed the connection after mqttLogin
 }
 
-// switchPacket chooses the other packet after one has got no CONNACK, and reports whether it has. A broker that
-// closes on both gets mqttWithoutID ever more rarely, because each may leave a session.
+// switchPacket chooses the other packet after a CONNECT has got no CONNACK, and reports whether the choice has changed. A broker that
+// closes the connection after both packets gets mqttWithoutID ever more rarely, because each such packet may leave a session.
 func (d *mqttDialect) switchPacket(timedOut bool) bool {
 	if d.logsIn && !timedOut {
 		d.closedLogins++
@@ -84,7 +84,7 @@ func (p *Prober) attemptAnyConnect(ctx context.Context, t *core.Target, d *mqttD
 
 // check sends a CONNECT and accepts any CONNACK as success, because it shows that the broker
 // responds. That includes "server unavailable", which brokers return when they are full or busy;
-// marking such a broker dead would send all its devices to the others.
+// marking such a broker unhealthy would send all its devices to the others.
 func (d *mqttDialect) check(c io.ReadWriter) error {
 	packet := mqttWithoutID
 	if d.logsIn {

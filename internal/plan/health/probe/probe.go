@@ -3,9 +3,9 @@
 // Two probes of a target never overlap, even across a change of its settings. Results for a removed
 // target are not reported, and Run returns only after all its goroutines have exited.
 //
-// Between its probes, a target is only an entry in a queue. One goroutine, the connector, runs all plain TCP and
-// HTTP probes. The others get a goroutine each while they run. Waking the process costs more than a probe,
-// so probes that are almost due start together with one that is due. None starts later for that.
+// Between its probes, a target is only an entry in a queue. On Linux, one goroutine, the connector, runs all plain TCP and
+// HTTP probes. Other probes get a goroutine each while they run. Waking the process costs more than a probe,
+// so probes that are almost due start together with a probe that is due. No probe is delayed to form such a batch.
 //
 // A result is a single observation. Package health applies thresholds to turn results into a
 // verdict.
@@ -31,8 +31,8 @@ type Options struct {
 	Report  func(core.ProbeResult) // receives every result; called concurrently, and the target's next probe waits for it
 	Log     *slog.Logger           // nil discards the log
 	Version string                 // Roost's version, for the User-Agent
-	// Dial, if not nil, is called in place of d.DialContext, to resolve host names in its own way. It may be left out for
-	// an IP address.
+	// Dial, if not nil, is called in place of d.DialContext, to resolve host names in its own way. The prober may bypass
+	// Dial for an IP address.
 	Dial func(ctx context.Context, d *net.Dialer, network, addr string) (net.Conn, error)
 }
 
@@ -51,7 +51,7 @@ type Prober struct {
 	hasNew     bool
 	schedules  map[nodeKey]*schedule
 	waiting    queue                       // the schedules whose probe is not running
-	running    int                         // number of the others
+	running    int                         // number of schedules whose probe is running
 	wakeAt     mono.Time                   // when Run wakes without a signal
 	tlsConfigs map[core.Digest]*tls.Config // cache by NodeTLS.ID, cleared after each Set
 }

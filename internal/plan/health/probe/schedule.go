@@ -21,7 +21,7 @@ const (
 	// common limit.
 	maxProbes = 256
 
-	// maxBatch is the number of probes up to which those that are almost due join the due ones. More would save little.
+	// maxBatch is the size up to which a batch also takes probes that are only almost due. Larger batches would save little.
 	maxBatch = 32
 )
 
@@ -30,7 +30,7 @@ type nodeKey struct {
 	node core.NodeID
 }
 
-// schedule is the state of one target. While its probe runs, that owns dialect, and nothing changes target.
+// schedule is the state of one target. A running probe owns the field dialect, and nothing changes target meanwhile.
 type schedule struct {
 	target  core.Target
 	dialect Dialect
@@ -142,7 +142,7 @@ func (p *Prober) add(now mono.Time, t *core.Target) {
 	heap.Push(&p.waiting, s)
 }
 
-// finish plans what follows a probe that has ended.
+// finish plans the next probe after a probe has ended. After a canceled probe, it starts the successor or drops the schedule.
 func (p *Prober) finish(s *schedule) {
 	now := mono.Now()
 	p.mu.Lock()
@@ -171,7 +171,7 @@ func (p *Prober) finish(s *schedule) {
 	}
 }
 
-// setCancel sets the function that ends the running probe of s, when that leaves the connector.
+// setCancel sets the function that ends the running probe of s. The connector calls it when it hands the probe to a goroutine.
 func (p *Prober) setCancel(s *schedule, cancel context.CancelFunc) {
 	p.mu.Lock()
 	defer p.mu.Unlock()

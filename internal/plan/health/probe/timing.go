@@ -56,7 +56,7 @@ func (t *Timing) Hurry(now time.Time) bool {
 }
 
 // Advance handles a ProbeNow that Hurry has declined, although clients wait for the result. It takes the time since the last
-// probe began, and returns the time until the next. ok is false if that one is due soon enough already.
+// probe began, and returns the time until the next. ok is false if the next probe is due soon enough already.
 func (t *Timing) Advance(sinceLast time.Duration) (wait time.Duration, ok bool) {
 	return max(0, awaitedInterval-sinceLast), t.interval > awaitedInterval && t.burstLeft == 0
 }
