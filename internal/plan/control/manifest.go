@@ -17,7 +17,7 @@ import (
 //	planTables        the leader builds tables; the others use the current ones
 //	installOrPropose  the leader installs its tables or proposes them to the shared store
 //	receive           a manifest arrives from another balancer or from the store
-//	installHeld       it waits until the addresses of its nodes are known
+//	installHeld       the manifest waits until the addresses of its nodes are known
 //	install           the manifest takes effect here, and rebuild publishes it
 //	keepManifest      the manifest is stored for the next process
 //
@@ -75,9 +75,9 @@ func (w *World) installOrPropose(now mono.Time, plans map[core.PoolID]*plan) {
 	w.install(m, tables)
 }
 
-// nextManifest returns the successor of the current manifest, or nil if neither tables nor voters
-// have changed. A new holder of the store's lease always creates a manifest, because its epoch
-// identifies the leader to the others.
+// nextManifest returns the successor of the current manifest, or nil if none is needed. A manifest is needed when
+// tables or voters have changed, when the store is behind, and when half of a split pair has credit to record (see pair.go).
+// A new holder of the store's lease always creates a manifest, because its epoch identifies the leader to the others.
 func (c *clusterState) nextManifest(now mono.Time, tables map[core.PoolID]*core.Table) *core.Manifest {
 	prev := c.manifest
 	if prev == nil {
@@ -113,8 +113,8 @@ func (c *clusterState) nextManifest(now mono.Time, tables map[core.PoolID]*core.
 		m.Epoch.Seq = 0
 		if c.manifest == nil {
 			// Start at a higher term with more voters, so that a balancer that started alone gives
-			// way to a group that started together. A term that it has only heard of belongs to tables that
-			// must prevail over these.
+			// way to a group that started together. Ignore maxTerm: a term that only peers have reported
+			// belongs to existing tables, which must prevail over this first manifest.
 			m.Epoch.Term = uint64(max(1, len(m.Voters)))
 		}
 		if c.leaseTerm != 0 {
@@ -122,7 +122,7 @@ func (c *clusterState) nextManifest(now mono.Time, tables map[core.PoolID]*core.
 		}
 	}
 	if u := c.unconfirmed; u != nil && u.manifest.Epoch.Term == m.Epoch.Term {
-		m.Epoch.Seq = max(m.Epoch.Seq, u.manifest.Epoch.Seq) // that epoch may still take effect
+		m.Epoch.Seq = max(m.Epoch.Seq, u.manifest.Epoch.Seq) // the store may have committed that proposal, so skip its epoch
 	}
 	m.Epoch.Seq += c.stride(m) + c.credit.take()
 	m.Epoch.Leader = c.self.Incarnation
@@ -175,7 +175,7 @@ func (w *World) proposalUnconfirmed(now mono.Time, e core.Epoch) {
 	c := &w.cluster
 	if c.unconfirmed != nil && c.unconfirmed.manifest.Epoch == e {
 		condition := c.condition
-		condition.StoreFails = true // the next Tick would report that too late to prevent another proposal
+		condition.StoreFails = true // the next Tick would report the failure too late to prevent another proposal
 		w.conditionChanged(now, condition)
 		c.dropProposal(now, e)
 	}
@@ -272,7 +272,7 @@ func (w *World) keepManifest() {
 	}
 }
 
-// takeUnkept returns the manifest with its new tables, unless it has been passed on for storing.
+// takeUnkept returns the manifest in effect and its new tables, for storing. It returns each manifest only once.
 func (c *clusterState) takeUnkept() (k Keep, ok bool) {
 	if c.manifest == c.lastKept {
 		return k, false

@@ -24,10 +24,10 @@ type State struct {
 	Behind            bool   `json:"Behind,omitempty"`    // it has lacked newer tables or their addresses for some seconds
 	LacksPins         bool   `json:"LacksPins,omitempty"` // it started without state, and waits for pins; see data.go
 
-	Delegate   core.MemberID `json:"Heir,omitempty"`       // see Seat.Delegate
-	FormerName core.MemberID `json:"Formerly,omitempty"`   // Seat.Member, if that is not its own name
+	Delegate   core.MemberID `json:"Heir,omitempty"`       // the balancer to which it has lent its vote; see seat.go
+	FormerName core.MemberID `json:"Formerly,omitempty"`   // the stopped balancer whose state and vote it has taken over
 	Retires    bool          `json:"Retires,omitempty"`    // its release retires voters that have shut down
-	FineRanges bool          `json:"FineRanges,omitempty"` // its release has fine ranges; see core.KeyRange
+	FineRanges bool          `json:"FineRanges,omitempty"` // its release supports fine key ranges; see core.KeyRange
 }
 
 // syncTimeout is how long a leader waits for the nodes and edits of a balancer that has just become
@@ -56,34 +56,34 @@ type clusterState struct {
 
 	leasedAt       mono.Time     // when leaseTerm last changed
 	unconfirmed    *heldManifest // the last proposal, until the store accepts or rejects it; outlasts the lease
-	interim        bool          // see State.Interim
-	missedAuthorAt mono.Time     // see awaitsAuthor
+	interim        bool          // this balancer leads while the store fails; see interim.go
+	missedAuthorAt mono.Time     // when the manifest came from across a partition, or 0; see awaitsAuthor
 
 	lastState   State // last State sent to peers
-	leaving     bool  // see State.Leaving
+	leaving     bool  // this balancer will not return after it shuts down
 	condition   Condition
-	editsDigest core.Digest           // see State.Edits
+	editsDigest core.Digest           // digest of this balancer's edits; zero with a shared store
 	reported    map[nodeKey]mono.Time // nodes that some balancer cannot reach, and since when
 	timer       mono.Time             // next deadline for runTimers
 	settledAt   mono.Time             // end of the settling time after a partition heals
 	isolatedAt  mono.Time             // when this balancer last had no reachable peer
-	hasSeeds    bool                  // see Origin.HasSeeds
+	hasSeeds    bool                  // the configuration has seeds for finding other balancers
 	wantsStrict bool                  // the configuration has a pool with strict owners
-	lacksPins   bool                  // see State.LacksPins
-	seeds       *SeedsChecked         // the latest; nil if none has arrived
-	agentNodes  AgentNodes            // see Lists.AgentNodes
+	lacksPins   bool                  // this balancer started without state, and waits for pins; see data.go
+	seeds       *SeedsChecked         // the latest check of the addresses in gossip.join; nil if none has arrived
+	agentNodes  AgentNodes            // nodes that this process has received from agents, and reports to its peers
 	savedPeers  []SavedPeer           // restored in the first step
 
-	credit   credit                // see pair.go
+	credit   credit                // earned by serving while the partner is absent; see pair.go
 	listedAt map[nodeKey]mono.Time // in a pair, when this balancer last listed each of its recent nodes
-	editedAt map[nodeKey]mono.Time // likewise, when a reload changed or removed it
+	editedAt map[nodeKey]mono.Time // in a pair, when a recent reload changed or removed each node
 
 	seat      Seat
 	savedSeat Seat // last Seat passed to SeatChanged
 	stopping  bool // seat is final
 
-	replacing bool      // see Origin.Replacing
-	rejoinBy  mono.Time // see isRejoining
+	replacing bool      // the previous process of an upgrade still has the gossip port
+	rejoinBy  mono.Time // end of the wait for the peers after an upgrade; see isRejoining
 }
 
 func newClusterState(o Origin) clusterState {
@@ -147,8 +147,8 @@ func (c *clusterState) setMembers(now mono.Time, members []core.Member) {
 	}
 }
 
-// restart clears what belonged to a member's last process. Its old lists stay in effect until it sends new ones. If the
-// new process is known under another name, because of a name conflict, p takes over that entry.
+// restart clears the messages of a member's previous process. The old lists stay in effect until the member sends new ones.
+// If the new process is known under another name, because of a name conflict, p takes over the entry for that name.
 func (c *clusterState) restart(now mono.Time, p *peer, incarnation core.Incarnation) {
 	p.clearMessages()
 	p.since = now
@@ -248,7 +248,7 @@ func (c *clusterState) ownState() State {
 	return s
 }
 
-// noteSent records s as the last State that the peers got, and reports whether it differs from the one before.
+// noteSent records s as the last State sent to the peers, and reports whether s differs from the previous State.
 func (c *clusterState) noteSent(s State) (changed bool) {
 	changed = s != c.lastState
 	c.lastState = s

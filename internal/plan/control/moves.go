@@ -36,7 +36,7 @@ type mover struct {
 	status    *core.MovesStatus
 	counts    []core.Census // census of each balancer
 	sum       core.Census
-	raw       bool // see moves.Pool.Raw
+	raw       bool // a TCP listener routes to the pool, so the planner expects groups
 	recent    recentUse
 	reported  bool // status reflects the last observation and all received histories
 	planned   bool // a step without restrictions was planned since the last observation, and changed nothing
@@ -132,6 +132,8 @@ func (w *World) groupsUnder(p *pool, m *mover, t *core.Table) moves.Pool {
 	return in
 }
 
+// followRebalance adopts the peers' newest rebalance state. If that state is Idle, it starts a rebalance when a node
+// has joined or changed its weight, or when the leader's periodic check finds the nodes uneven.
 func (w *World) followRebalance(now mono.Time, p *pool) {
 	m := p.mover
 	for peer := range w.cluster.partners(p.conf.ID) {
@@ -271,8 +273,8 @@ func (w *World) groupsOf(now mono.Time, conf *core.Pool, current *core.Table) (*
 	return p.mover, current
 }
 
-// keepDraining returns nodes without the holds of draining nodes that still own groups, so that
-// those stay open in the table. Closing a node would move all its groups at once.
+// keepDraining returns a copy of nodes in which the draining nodes that still own groups have no holds, and so
+// stay open in the table. Closing a node would move all its groups at once.
 func (m *mover) keepDraining(conf *core.Pool, nodes []core.Node, t *core.Table) []core.Node {
 	nodes = slices.Clone(nodes)
 	for i := range nodes {
@@ -283,8 +285,8 @@ func (m *mover) keepDraining(conf *core.Pool, nodes []core.Node, t *core.Table) 
 	return nodes
 }
 
-// staysOpen reports whether a draining node must stay open in the table after t. One that may be restarting also
-// keeps its pinned groups, and needs no successor.
+// staysOpen reports whether a draining node must stay open in the table that follows t. A node that may only be restarting
+// stays open while it has any group, even if the group is pinned or no other node could take it.
 func (m *mover) staysOpen(conf *core.Pool, n *core.Node, t *core.Table) bool {
 	return m.DelaysDrain(n.ID) || (mayBeRestarting(conf, n) && m.HasGroups(t, n.ID))
 }

@@ -8,8 +8,8 @@ import (
 	"roost/internal/core/sourcekind"
 )
 
-// allKnowScopes reports whether every reachable balancer drops superseded listings. Otherwise none
-// may, because an older leader would put nodes into the tables that the others consider gone.
+// allKnowScopes reports whether every reachable balancer runs a release that drops superseded listings. Otherwise no
+// balancer may drop them, because an older leader would put nodes into the tables that the others consider gone.
 func (c *clusterState) allKnowScopes() bool {
 	return !slices.ContainsFunc(c.balancers, func(id core.MemberID) bool {
 		p := c.peers[id]

@@ -15,23 +15,23 @@ type nodeHealth struct {
 	outage           outage.Record
 	trouble          *core.Trouble     // of a local service, as last applied to health
 	checkFailure     core.CheckFailure // of the last probe
-	startedAt        mono.Time         // see core.Target
+	startedAt        mono.Time         // when it was last added, undrained or readdressed, and needed a new check; or 0
 	unproven         bool              // has not been healthy since startedAt
 	withheld         bool              // gets no traffic while it awaits a check
-	ejectedForErrors bool              // unhealthy because of bad responses, not silence
+	ejectedForErrors bool              // if it is unhealthy, the cause is bad responses, not failed connects or checks
 	closed           bool              // it listens on none of the ports for traffic; see leaving.go
 
 	// 2. Its report to the peers.
 	reported ownReport
 
 	// 3. The agreement of all balancers.
-	hasGroups bool            // see outage.Facts
-	rooms     outage.Tenure   // the last verdict
+	hasGroups bool            // it may own groups, so its rooms get the pool's grace
+	rooms     outage.Tenure   // whether it keeps its rooms, as last decided
 	dead      bool            // dead for all balancers, so its keys have moved
 	via       *core.RelayPath // relay through a peer; nil if there is none
 }
 
-// ownReport is the last result of applyHealth. NodeReport explains the fields.
+// ownReport is this balancer's report on a node, as applyHealth last computed it. NodeReport explains the fields.
 type ownReport struct {
 	reach    Reach
 	serving  bool
@@ -48,7 +48,7 @@ func (h *nodeHealth) forget(now mono.Time) {
 	h.trouble = nil
 	h.ejectedForErrors = false
 	h.closed = false
-	h.reported = ownReport{reach: h.reported.reach} // the next report must differ from it
+	h.reported = ownReport{reach: h.reported.reach} // keep the old Reach, so that updateReport notices the change
 	h.rooms = outage.Undisputed
 }
 
@@ -60,7 +60,8 @@ func (h *nodeHealth) inherit(now mono.Time, u *UnhealthyNode) {
 	h.dead = u.Dead
 }
 
-// requireCheck makes the node pass a new check. If withhold is true, it gets no traffic until then, or until admit.
+// requireCheck makes the node pass a new check. If withhold is true, the node gets no traffic until it has passed,
+// or admit is called.
 func (h *nodeHealth) requireCheck(now mono.Time, withhold bool) {
 	h.health.Recheck(now)
 	h.startedAt = now
@@ -84,7 +85,7 @@ func (h *nodeHealth) beginWait(now mono.Time) {
 // checkRules holds the settings that give a check its meaning.
 type checkRules struct {
 	settings      *core.HealthSettings
-	checksTraffic bool // see pool.checksTraffic
+	checksTraffic bool // the check shows whether the node listens on the ports that routes use
 	hasOwners     bool
 }
 
@@ -121,19 +122,21 @@ func (h *nodeHealth) noteListeners(passive *health.Passive) {
 	}
 }
 
-// noteService lets good responses end a long ejection. passive must not have been adjusted.
+// noteService lets good responses end a long ejection. Call it before pool.adjustPassive, which may remove errors from passive.
 func (h *nodeHealth) noteService(now mono.Time, settings *core.HealthSettings, passive health.Passive, noHealthyNode bool) {
 	h.health.NoteService(settings, now, passive, noHealthyNode)
 }
 
-// judgeRequests applies the requests of one tick. silent is the result of pool.adjustPassive.
+// judgeRequests applies the requests of one tick to the node's health. noConnection is the result of pool.adjustPassive:
+// if it is true, an ejection counts as a failure to reach the node, and not as an ejection for errors.
 func (h *nodeHealth) judgeRequests(now mono.Time, settings *core.HealthSettings, passive health.Passive, noConnection bool) {
 	wasUnhealthy := h.health.State == core.Unhealthy
 	h.health.RequestsEnded(settings, now, passive)
 	h.ejectedForErrors = !noConnection && (h.ejectedForErrors || !wasUnhealthy)
 }
 
-// adoptTrouble follows forget, and takes the supervisor's verdict on a local service. trouble is nil if the service works again.
+// adoptTrouble sets the health of a local service to the supervisor's verdict. trouble is nil if the service works again.
+// Call forget first.
 func (h *nodeHealth) adoptTrouble(trouble *core.Trouble, before *health.Node) {
 	h.trouble = trouble
 	if trouble != nil {
@@ -153,7 +156,7 @@ func (h *nodeHealth) advance(now mono.Time, settings *core.HealthSettings, isNee
 		h.health.Readmit(settings, now)
 	}
 	if h.isEjectedForErrors() && isLastResort && now.Sub(h.health.Since) >= settings.Eject {
-		h.health.ExpireEjection(now) // a longer backoff protects nobody while nothing else can serve
+		h.health.ExpireEjection(now) // a longer ejection helps no client while no other node can serve
 	}
 	return h.health.Tick(settings, now)
 }
@@ -162,7 +165,8 @@ func (h *nodeHealth) isEjectedForErrors() bool {
 	return h.health.State == core.Unhealthy && h.ejectedForErrors
 }
 
-// weighSilence compares the node with those that could take over from it.
+// weighSilence decides whether the node's lack of answers counts against it, by comparison with the nodes that could
+// take over. While a peer relays to the node, the network is at fault instead.
 func (h *nodeHealth) weighSilence(now mono.Time, others outage.Others) {
 	if h.via != nil {
 		h.outage.NoteRelayed(now)
@@ -173,7 +177,7 @@ func (h *nodeHealth) weighSilence(now mono.Time, others outage.Others) {
 
 // Stage 2: the report.
 
-// updateReport reports whether r is news.
+// updateReport stores r, and reports whether r differs from the previous report.
 func (h *nodeHealth) updateReport(r ownReport) (changed bool) {
 	changed = r != h.reported
 	h.reported = r
@@ -185,7 +189,8 @@ func (h *nodeHealth) updateReport(r ownReport) (changed bool) {
 // agreeOnFailure records that no balancer reaches the node.
 func (h *nodeHealth) agreeOnFailure(now mono.Time, all outage.Findings) { h.outage.Agree(now, all) }
 
-// agreeWithSource takes the place of that agreement for an awaited node.
+// agreeWithSource records an agreed failure for an awaited node. Such a node gets no checks, so the report of its
+// source replaces the reports of the balancers.
 func (h *nodeHealth) agreeWithSource(now mono.Time, others outage.Others) {
 	// Its connections do not count as serving, because the rest of their groups cannot join them.
 	h.outage.Agree(now, outage.Findings{Responds: true, Counts: true})

@@ -17,7 +17,7 @@ import (
 // is twice the usual MQTT keep-alive interval.
 const servingFor = 2 * time.Minute
 
-// keeps returns what n keeps if it is failing.
+// keeps decides whether n keeps its sessions, rooms and open connections.
 func (p *pool) keeps(now mono.Time, n *node) outage.Verdict {
 	return outage.Decide(&n.outage, new(p.outageFacts(now, n)))
 }
@@ -44,7 +44,8 @@ func (p *pool) outageFacts(now mono.Time, n *node) outage.Facts {
 
 func (p *pool) hasOwners() bool { return p.conf.Intent.Policy.Owner != core.Shared }
 
-// inGrace returns core.NodeView.InGrace for n.
+// inGrace reports whether the sessions or rooms of a failing node should still try it. Rooms do so while the only evidence
+// against n is a lack of answers that does not count yet. Sessions do so until n has lost them.
 func (p *pool) inGrace(now mono.Time, n *node) bool {
 	if p.hasOwners() {
 		return n.reported.inDoubt
@@ -52,7 +53,8 @@ func (p *pool) inGrace(now mono.Time, n *node) bool {
 	return (n.health.State == core.Unhealthy || n.dead) && p.keepsSessions(now, n)
 }
 
-// staysDown returns core.NodeView.StaysDown for n.
+// staysDown reports whether n has lost its keys, and is the worst choice even while no node is healthy. An owner must be
+// dead and accept no connections. Any other node must be silent, and with sessions its silence must also count.
 func (p *pool) staysDown(now mono.Time, n *node) bool {
 	switch {
 	case p.hasOwners():
@@ -63,8 +65,9 @@ func (p *pool) staysDown(now mono.Time, n *node) bool {
 	return n.health.State == core.Unhealthy && n.isSilent(now) // nothing is lost by a move, so it needs no witness
 }
 
-// dismissedKeys returns core.NodeView.Dismissed for n. A node stays in service if only a few sessions get errors, because
-// their own requests may be the cause. So only those sessions leave when their grace is over.
+// dismissedKeys returns the sessions that must leave n because they have long had only errors there, or nil. A node stays
+// in service if only a few sessions get errors, because their own requests may be the cause. So only those sessions leave
+// when their grace is over.
 func (p *pool) dismissedKeys(now mono.Time, n *node) *core.KeyList {
 	keys := p.outliers.FailingSessions(&n.outlier)
 	if keys == nil || !n.outage.KeepsFailing(now) || p.keepsSessions(now, n) {
@@ -73,8 +76,8 @@ func (p *pool) dismissedKeys(now mono.Time, n *node) *core.KeyList {
 	return keys
 }
 
-// isDead reports whether requests treat n as dead. Stranded nodes count only all at once: then no room changes its
-// owner, and the pool's fallback applies.
+// isDead reports whether requests treat n as dead. A stranded node counts as dead only once every owner is dead or
+// stranded. No room can then change its owner, and the pool's fallback applies.
 func (p *pool) isDead(n *node) bool {
 	return n.dead || (p.stranded && n.rooms == outage.Stranded)
 }
@@ -103,7 +106,7 @@ func (w *World) keepsGroups(now mono.Time, p *pool, n *node) bool {
 	was := n.rooms
 	n.judgeRooms(p.outageFacts(now, n), w.mayHaveGroups(now, p, n, p.table))
 	if n.rooms != was && n.rooms == outage.Stranded {
-		p.stale = true // it may be the last one
+		p.stale = true // n may be the last owner to fail, which changes isDead for all stranded nodes
 	}
 	if p.mover != nil && statusOfRooms(n.rooms) != statusOfRooms(was) {
 		w.logRooms(p, n)
@@ -111,7 +114,7 @@ func (w *World) keepsGroups(now mono.Time, p *pool, n *node) bool {
 	return n.rooms != outage.Lost
 }
 
-// mayHaveGroups reports whether n owns groups in t, or this process cannot know that yet.
+// mayHaveGroups reports whether n owns groups in t, or may own groups that this process has not counted yet or has forgotten.
 func (w *World) mayHaveGroups(now mono.Time, p *pool, n *node, t *core.Table) bool {
 	if p.mover == nil {
 		return false
@@ -120,7 +123,8 @@ func (w *World) mayHaveGroups(now mono.Time, p *pool, n *node, t *core.Table) bo
 	return mayHaveForgotten || p.mover.HasGroups(t, n.conf.ID) || now < w.censusBy
 }
 
-// statusOfRooms returns the value of core.NodeLoad.Unhealthy.
+// statusOfRooms returns the reason why a failed node keeps its groups, as the status shows it. It returns "" if the node
+// has not failed, or has lost its groups.
 func statusOfRooms(r outage.Tenure) string {
 	switch r {
 	case outage.Served:
@@ -145,7 +149,8 @@ func (w *World) logRooms(p *pool, n *node) {
 	}
 }
 
-// endLostConns makes the engine close the connections to a node that does not keep them.
+// endLostConns makes the engine close the connections to n once package outage has given them up. It withdraws the
+// request if that verdict changes.
 func (w *World) endLostConns(now mono.Time, p *pool, n *node) {
 	lost := !p.keeps(now, n).Connections
 	switch was := n.live.Lost.Load() != 0; {

@@ -10,7 +10,8 @@ import (
 	"roost/internal/plan/health/outage"
 )
 
-// witnesses is the number of other nodes that are checked at once when a node falls silent.
+// witnesses is the number of other nodes that are checked immediately when a node stops answering. A response from
+// one of them shows that this balancer's network works.
 const witnesses = 3
 
 func symptomOf(r *core.ProbeResult) (none outage.Symptom) {
@@ -40,7 +41,7 @@ func (w *World) recordRequests(now mono.Time, p *pool, n *node, passive *health.
 	case passive.Errors+passive.Broken > 0:
 		o.Symptom = outage.Errors
 	default:
-		return // clients also leave the streams of a dead node
+		return // an aborted response proves nothing, because clients also leave the streams of a failed node
 	}
 	n.noteRequests(o)
 	w.hurryChecks(now, p, n)
@@ -49,7 +50,8 @@ func (w *World) recordRequests(now mono.Time, p *pool, n *node, passive *health.
 // holdsState reports whether the pool's keys lose something for good when they move.
 func (p *pool) holdsState() bool { return p.hasOwners() || p.conf.Settings.Keeps == core.KeepsSessions }
 
-// hurryChecks requests the checks that decide whether the silence of n counts, because its clients are waiting.
+// hurryChecks requests immediate checks of an unanswered node, and of witnesses if it needs any. They decide whether
+// n loses its sessions or rooms, and its clients are waiting for that decision.
 func (w *World) hurryChecks(now mono.Time, p *pool, n *node) {
 	canDecide := p.holdsState() && !p.othersOf(n).Absent && p.healthSettings(n).Kind != core.HealthNone
 	if !canDecide || !n.outage.NeedsChecks() || n.via != nil {
@@ -93,7 +95,7 @@ func (p *pool) surveyNodes(now mono.Time) {
 	p.stranded = !anyOwner
 }
 
-// surveyFitter updates the facts about the nodes above a fitness.
+// surveyFitter records whether any node is fitter than the given fitness, and when such a node last responded.
 func (p *pool) surveyFitter(now mono.Time, than outage.Fitness) {
 	var respondedAt mono.Time
 	present := false
@@ -168,7 +170,7 @@ func (p *pool) failingFitness(n *node) outage.Fitness {
 	return n.outage.Fitness()
 }
 
-// isUnreachable reports whether the machine of n has lately failed to respond, even to a handshake.
+// isSilent reports whether the machine of n has lately failed to respond, even to a connect. A relayed node is not silent.
 func (n *node) isSilent(now mono.Time) bool {
 	return n.via == nil && n.outage.IsUnanswered(now) && n.outage.IsDown()
 }
@@ -181,7 +183,7 @@ func (p *pool) respondedAt(now mono.Time, n *node) mono.Time {
 	case n.isSilent(now):
 		return 0
 	case p.healthSettings(n).Kind == core.HealthNone:
-		return now // only the requests of the silent node may be there to find out
+		return now // n has no checks and may get no requests, so it is assumed to respond
 	}
 	return max(n.outage.ReachedAt(), n.live.LastData.Load())
 }

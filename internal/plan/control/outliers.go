@@ -29,7 +29,7 @@ func (w *World) judgeOutliers(now mono.Time, p *pool) {
 			p.outliers.Collect(&n.outlier, n.live, now)
 			w.judged = append(w.judged, &n.outlier)
 		} else {
-			n.outlier = outlier.Node{} // a peer's table may still have the node, and no rest would end
+			n.outlier = outlier.Node{} // a peer's table may still have the node, and an unjudged node would rest forever
 			n.live.Samples.Take(func(core.Sample) bool { return true })
 		}
 	}
@@ -56,7 +56,7 @@ func (w *World) judgeOutliers(now mono.Time, p *pool) {
 	}
 }
 
-// verdict is what judgeOutliers has last applied to a node.
+// verdict is the result of package outlier that judgeOutliers last applied to a node. It serves to detect changes.
 type verdict struct {
 	evidence string
 	suspect  bool

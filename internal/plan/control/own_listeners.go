@@ -95,14 +95,14 @@ func (c *clusterState) withoutListeners(cfg *core.Config, listings []core.Listin
 	return kept, notes
 }
 
-// setOwnListeners records the result of findOwnListeners, and reports whether it has changed.
+// setOwnListeners records the listed addresses at which this balancer itself listens, and reports whether they have changed.
 func (c *clusterState) setOwnListeners(own map[string]string) (changed bool) {
 	changed = !maps.Equal(own, c.ownListeners)
 	c.ownListeners = own
 	return changed
 }
 
-// isConfigured reports whether l holds nodes from a configuration. Those may chain listeners on
+// isConfigured reports whether l holds nodes from a configuration. Such nodes may chain listeners on
 // purpose, and package config checks them for loops.
 func isConfigured(l core.Listing) bool { return l.Source.Kind == "file" || l.Source.Kind == "flag" }
 

@@ -64,7 +64,7 @@ func (w *World) pace(now mono.Time, p *pool) core.Pace {
 }
 
 // inMinority reports whether a pool has strict owners and the other side of a partition may be
-// routing its keys. It also holds in a pool that keeps data, while this balancer lacks the pins.
+// routing its keys. For a pool that keeps data, it reports whether this balancer still lacks the pins.
 func (w *World) inMinority(now mono.Time, p *pool) bool {
 	c := &w.cluster
 	switch {

@@ -11,8 +11,8 @@ import (
 // Two voters cannot tell a crash from a split, and a majority would make one of them indispensable. So a pair
 // without a shared store has rules of its own; ADR 38 has the reasons.
 //
-//  1. Both keep their votes until one leaves or is forgotten, or a third balancer joins. One that lends its vote at a
-//     shutdown becomes the second voter, so that the other breaks ties from then on.
+//  1. Both keep their votes until one leaves or is forgotten, or a third balancer joins. A voter that lends its vote at a
+//     shutdown becomes the second voter, so that its partner breaks ties from then on.
 //  2. Neither raises the term, and each decides by itself while they are apart.
 //  3. Meanwhile, each adds its time of service to the sequence number. The tables that clients have used more
 //     therefore prevail when the two meet, whoever has restarted in between.
@@ -24,14 +24,15 @@ const (
 	// servedSecond is the credit for a second in which clients got data from a node. Any other second counts as 1, which
 	// decides if no traffic passes through Roost.
 	servedSecond = 1000
-	// Such a second counts once for each request and open connection, up to maxUses. A standby that serves only a monitor thus
+	// A served second counts once for each request and open connection, up to maxUses. A standby that serves only a monitor thus
 	// earns less than its partner, and a short burst of clients does not outweigh a long service.
 	maxUses = 10
 	// The credit goes into a manifest whenever it has grown by one part in creditParts.
 	creditParts = 4
 )
 
-// credit is what a balancer has earned under rule 3 since it lost its partner.
+// credit measures a balancer's service since it lost its partner. It is added to the sequence number of the
+// balancer's manifests, so that the tables that clients have used more prevail (rule 3).
 type credit struct {
 	countedAt        mono.Time
 	requests         uint64 // of all nodes, at countedAt
@@ -41,7 +42,7 @@ type credit struct {
 
 func (c *credit) isDue() bool { return c.earned-c.recorded > c.recorded/creditParts }
 
-// take returns the part that no manifest has yet.
+// take returns the credit that no manifest includes yet, and marks it as recorded.
 func (c *credit) take() uint64 {
 	part := c.earned - c.recorded
 	c.recorded = c.earned
@@ -54,7 +55,8 @@ func (c *clusterState) hasTwoVoters() bool {
 	return c.self.ID != "" && c.manifest != nil && len(c.manifest.Voters) == 2 && !slices.ContainsFunc(c.manifest.Voters, isGone)
 }
 
-// staysPair reports whether rule 1 applies to the next manifest.
+// staysPair reports whether the next manifest keeps the same two voters, even if one is unreachable (rule 1). A third
+// balancer that waits for a vote ends the pair, but not during the settling time after a split.
 func (c *clusterState) staysPair(now mono.Time) bool {
 	switch {
 	case !c.hasTwoVoters() || c.hasStore():
@@ -67,7 +69,8 @@ func (c *clusterState) staysPair(now mono.Time) bool {
 	return !c.hasApplicants()
 }
 
-// isHalfOfPair reports whether this balancer decides by itself under rule 2.
+// isHalfOfPair reports whether this balancer decides by itself, without a majority, because one of the two voters is
+// unreachable (rule 2). A shared store or a pool with strict owners rules that out.
 func (c *clusterState) isHalfOfPair() bool {
 	return c.hasTwoVoters() && !c.hasStore() && !c.wantsStrict && c.missesVoter()
 }
@@ -75,7 +78,8 @@ func (c *clusterState) isHalfOfPair() bool {
 // decides reports whether this side of a partition may act for a cluster without a shared store.
 func (c *clusterState) decides() bool { return c.hasMajority() || c.isHalfOfPair() }
 
-// nextOfPair is like nextVoters, under rule 1.
+// nextOfPair returns the Voters and Unreachable of a pair's next manifest. Both voters stay. If only the first has lent
+// its vote to its partner, they change places, so that the partner breaks ties (rule 1).
 func (c *clusterState) nextOfPair(now mono.Time, prev *core.Manifest) (voters, unreachable []core.MemberID) {
 	voters = prev.Voters
 	if c.seatOf(voters[0]).Delegate == voters[1] && c.seatOf(voters[1]).Delegate == "" {
@@ -83,7 +87,7 @@ func (c *clusterState) nextOfPair(now mono.Time, prev *core.Manifest) (voters, u
 	}
 	awaited := slices.DeleteFunc(votersAndRetired(prev), func(id core.MemberID) bool {
 		if c.isVoter(id) {
-			return !c.wantsStrict // so that a later pool with strict owners raises the term
+			return !c.wantsStrict // omit an absent partner, so that adding a pool with strict owners lists it and raises the term
 		}
 		return !c.isReachable(id) && c.hasExpired(now, id)
 	})

@@ -9,10 +9,10 @@ import (
 	"roost/internal/core/mono"
 )
 
-// A node stays in a table while any voter lists it. In a pair, an absent balancer's file would then overrule the only one
-// that an operator can still edit. So the absent one cedes the nodes that this balancer lists too, or still listed
-// when the partner failed. Those that only it lists stay for voterSilence, as in any cluster. So do its own settings
-// for a node, such as a drain, until an operator edits that node here.
+// A node stays in a table while any voter lists it. In a pair, an absent partner's file would then overrule the only file
+// that an operator can still edit. So the absent partner cedes the nodes that this balancer lists too, or still listed
+// when the partner failed: its entries for them are ignored. Nodes that only the partner lists stay for voterSilence, as in
+// any cluster. The partner's own settings for a node, such as a drain, stay equally long, unless an operator edits that node here.
 
 // unnoticedFailure is more than the time that it takes to find a balancer unreachable.
 const unnoticedFailure = 10 * time.Second
@@ -29,7 +29,7 @@ func (c *clusterState) isAbsentPartner(id core.MemberID) bool {
 }
 
 // updateCeded updates the nodes that an absent partner cedes. It must be called before the configuration or the listings
-// change. cfg and listings are still in effect, and cfg is nil before the first one. next is the coming configuration.
+// change. cfg and listings are still in effect, and next is the coming configuration. cfg is nil if next is the first.
 func (c *clusterState) updateCeded(now mono.Time, cfg, next *core.Config, listings []core.Listing) {
 	c.noteOwnNodes(now, cfg, next, listings)
 	for _, id := range votersAndRetired(c.manifest) {
@@ -48,7 +48,8 @@ func (c *clusterState) updateCeded(now mono.Time, cfg, next *core.Config, listin
 	}
 }
 
-// noteOwnNodes updates clusterState.listedAt and editedAt.
+// noteOwnNodes records the nodes that this balancer lists, and the nodes that next changes or removes. The records last for
+// unnoticedFailure, so that a change also counts if it is made after the partner has failed, but before gossip notices.
 func (c *clusterState) noteOwnNodes(now mono.Time, cfg, next *core.Config, listings []core.Listing) {
 	if cfg == nil || !c.hasTwoVoters() {
 		c.listedAt = nil
@@ -102,7 +103,8 @@ func entriesOf(pools []core.Pool) map[nodeKey]fileEntry {
 	return entries
 }
 
-// ownSettingsOf returns the nodes that are in both files with different entries, apart from those just edited here.
+// ownSettingsOf returns the nodes whose entries differ between the partner's file and cfg, except for nodes that were
+// just edited here. The partner does not cede them.
 func (c *clusterState) ownSettingsOf(partner *peer, cfg *core.Config) map[nodeKey]bool {
 	if partner.lists == nil || partner.ceded.all {
 		return nil
@@ -138,7 +140,7 @@ func (d *ceded) add(listed map[nodeKey]mono.Time, except map[nodeKey]bool) {
 // validLists returns the lists of a peer without the ceded part, or nil if they are unknown.
 func (p *peer) validLists() *Lists {
 	switch {
-	case p.ceded.all: // nor does its release restrict this one any longer
+	case p.ceded.all: // claim all features, so that an absent partner with an older release disables none
 		return &Lists{KnowsPorts: true, KnowsScopes: true, KnowsInterim: true}
 	case p.lists == nil || p.ceded.nodes == nil:
 		return p.lists
@@ -160,7 +162,8 @@ func (p *peer) validLists() *Lists {
 	return &valid
 }
 
-// awaitsVoter is like missesVoter, but gives a partner up when a larger cluster would have removed it.
+// awaitsVoter reports whether a voter is unreachable and may still be serving. Unlike missesVoter, it ignores a partner
+// that has been absent for so long that a larger cluster would have removed it.
 func (c *clusterState) awaitsVoter() bool {
 	isGivenUp := func(id core.MemberID) bool {
 		return c.isAbsentPartner(id) && c.peers[id] != nil && c.peers[id].ceded.all

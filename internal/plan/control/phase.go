@@ -45,7 +45,7 @@ func (w *World) isFoundAtStartup(now mono.Time, p *pool, n *node) bool {
 }
 
 // start makes a node that was added, undrained or given another address pass a new health check. In
-// an exclusive pool it gets its keys meanwhile, because all balancers must agree on their owner.
+// a pool with owners it gets its keys meanwhile, because all balancers must agree on their owner.
 func (p *pool) start(now mono.Time, n *node) {
 	if p.healthSettings(n).Kind == core.HealthNone {
 		return
@@ -61,8 +61,8 @@ func (p *pool) awaitsCheck(n *node) bool {
 	return n.startedAt != 0 && n.health.State == core.Checking && p.healthSettings(n).Kind != core.HealthNone
 }
 
-// admitIfAlone gives traffic to the nodes that await a check if no other node takes any. They keep
-// it, or the first to pass would briefly get the keys of all.
+// admitIfAlone gives traffic to the nodes that await a check if no other node takes any. They stay admitted
+// when one of them passes, because that node would otherwise briefly get the keys of all.
 func (p *pool) admitIfAlone(now mono.Time) {
 	if !p.takesTraffic(now) {
 		for _, n := range p.nodes {
@@ -75,13 +75,14 @@ func (p *pool) takesTraffic(now mono.Time) bool {
 	return slices.ContainsFunc(p.nodes, func(n *node) bool { return p.weight(now, n) > 0 })
 }
 
-// isBarred returns core.NodeView.Barred. Only this balancer's checks count, because a peer's report may be older.
-// A node that is no longer listed is not checked.
+// isBarred reports whether n gets no new traffic, even as a last resort, because it is not passing a check that it must pass.
+// Only this balancer's checks count, because a peer's report may be older. An unlisted node is not checked, and so cannot pass.
 func (p *pool) isBarred(n *node) bool {
 	return p.healthSettings(n).MustPass && !(n.listed && n.health.Passing)
 }
 
-// isCut returns core.NodeView.Cut.
+// isCut reports whether n's open connections must close, because it is down by its admin state or has lost its role.
+// In a pool with must_pass, a node loses its role when it fails health.fall checks in a row, or when its source drops it.
 func (p *pool) isCut(n *node) bool {
 	if !n.listed {
 		return p.isBarred(n) && n.conf.Addr != "" // without an address, its source may not have responded yet

@@ -20,12 +20,12 @@ type pool struct {
 	unprobedHealth  *core.HealthSettings // conf.Health for nodes that are not probed; nil until one needs it
 	table           *core.Table
 	tableAt         mono.Time // when table was adopted
-	majorityWaitEnd mono.Time // end of PoolView.AwaitsMajority
-	upUntil         mono.Time // end of PoolView.RecentlyUp; never while a node works, and 0 before the first one does
+	majorityWaitEnd mono.Time // until then, requests wait for a majority instead of being refused
+	upUntil         mono.Time // until then, requests wait for a node to return; never while a node works, and initially 0
 	mover           *mover    // nil if moves are disabled
 	homeSlots       []int     // number of slots with each node as first home, by NodeRef
 	pins            int
-	loggedFailure   core.CheckFailure          // the last result of commonCheckFailure
+	loggedFailure   core.CheckFailure          // the failure that all nodes last had in common, so that it is logged once
 	notes           []string                   // problems with edits and listings
 	nodes           []*node                    // by NodeRef
 	allNodes        map[core.NodeID]*node      // nodes, plus removed nodes that are still in use
@@ -33,9 +33,9 @@ type pool struct {
 	live            *core.PoolLive
 	outliers        outlier.Pool
 	rollout         rollout.State
-	gains           rollout.Gains // of table, until updateNodes has applied them
+	gains           rollout.Gains // nodes that got their first slots in table; nil once updateNodes has run
 	createdAt       mono.Time
-	fitter          []outage.Others // by outage.Fitness, the nodes with a higher one; nil unless the pool holds state
+	fitter          []outage.Others // for each outage.Fitness, the fitter nodes; nil unless the pool holds state
 
 	view          core.PoolView // as last published
 	viewedAt      mono.Time     // when view was built
@@ -44,9 +44,9 @@ type pool struct {
 	stale         bool          // the view is out of date
 	confirmed     bool          // a node has passed its first check since the view was built; by itself, that moves no request
 	urgent        bool          // a node has started or stopped taking traffic since the view was built
-	busy          bool          // see activity
+	busy          bool          // ticks must examine the pool; see quiet.go
 	stranded      bool          // all owners have failed for good; see isDead
-	needsWitness  bool          // a node is silent, and no other has responded since
+	needsWitness  bool          // a node is unanswered, and no other has responded since
 	used          bool          // a node has had requests
 	facts         *poolFacts    // nil if out of date
 }
@@ -59,7 +59,7 @@ type node struct {
 	placedAt mono.Time  // time of the last table in which the node had a weight
 	live     *core.Live
 	counters counters     // last values read from live
-	outlier  outlier.Node // outliers.go owns it, and verdict
+	outlier  outlier.Node // how its responses compare with those of the other nodes; see outliers.go
 	verdict  verdict
 	ports    *core.NodePorts
 	memory   float64 // memory use reported by the last probe
@@ -141,7 +141,8 @@ func (w *World) updatePools(now mono.Time, plans map[core.PoolID]*plan, notes ma
 	}
 }
 
-// tableToUse chooses between the cluster's table, which may be nil, and the one that this balancer has planned.
+// tableToUse returns the cluster's table, or this balancer's planned table if the cluster has none. In a pool that keeps
+// data, the planned table also wins if the two differ, because no leader may overrule the shards and pins; see data.go.
 func (p *pool) tableToUse(shared *core.Table, planned *plan) *core.Table {
 	switch {
 	case shared == nil:
@@ -237,7 +238,7 @@ func (w *World) updateNodes(now mono.Time, p *pool) {
 	awaited := map[core.NodeID]bool{}
 	for i := range conf.Intent.Nodes {
 		if c := &conf.Intent.Nodes[i]; c.IsAwaited() {
-			awaited[c.ID] = !conf.KeepsData() // there, no grace ends the wait
+			awaited[c.ID] = !conf.KeepsData() // a pool that keeps data has no grace that would end the wait
 		} else {
 			listed[c.ID] = c
 		}

@@ -8,16 +8,16 @@ import (
 	"roost/internal/core/mono"
 )
 
-// In an upgrade, a balancer is missing from gossip for a moment, and so may be the lease. Neither the
-// new process nor its peers can tell that from a partition. They do not route strict keys meanwhile,
+// In an upgrade, a balancer is missing from gossip for a moment, and the lease may have no reachable holder. Neither the
+// new process nor its peers can tell this gap from a partition. They do not route strict keys meanwhile,
 // but requests wait instead of failing. Waiting needs no help from the old process, whatever its release.
-// A view of the cluster that it handed over could be stale, and would not help the peers.
+// If the old process handed over its view of the cluster instead, the view could be stale, and would not help the peers.
 
 // rejoinTimeout is how long the new process of an upgrade waits for its peers before it judges nodes
 // alone. The old process releases the gossip port within a second.
 const rejoinTimeout = 1500 * time.Millisecond
 
-// TookOver reports that the process that this one replaces has begun to leave gossip.
+// TookOver reports that the old process of an upgrade has begun to leave gossip.
 type TookOver struct{}
 
 func (TookOver) event() {}
@@ -55,8 +55,8 @@ func (c *clusterState) isRejoining(now mono.Time) bool {
 	return true
 }
 
-// updateMinority sets Minority and AwaitsMajority in a pool's new view, and logs changes to whether
-// keys are refused.
+// updateMinority records in a pool's new view whether this balancer must not route its keys. Requests first wait for
+// core.MajorityWait, because the cause may be an upgrade, and are then refused. It logs when the refusal begins and ends.
 func (w *World) updateMinority(now mono.Time, p *pool, before *core.PoolView) {
 	c := &w.cluster
 	v := &p.view

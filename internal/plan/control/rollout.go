@@ -13,7 +13,8 @@ import (
 // settledAfter is the age of a pool from which other balancers may be serving it.
 const settledAfter = 10 * time.Second
 
-// handover returns the rollout's input for the table of p that follows prev, and when that changes.
+// handover returns the reserved nodes and the vacancies for the table that follows prev, with which joining nodes inherit
+// the slots of leaving ones. due is when the first reservation or vacancy ends, or 0.
 func (w *World) handover(now mono.Time, p *pool, prev *core.Table) (h *place.Handover, due mono.Time) {
 	h, due = p.rollout.Handover(prev, func(id core.NodeID) mono.Time {
 		if n := p.allNodes[id]; n != nil && p.isReady(n) {
@@ -40,8 +41,8 @@ func (w *World) isInUse(now mono.Time, p *pool) bool {
 
 func (n *node) hasServed() bool { return n.live.Requests.Load() > 0 || n.live.PeerInFlight.Load() > 0 }
 
-// warmUp begins a node's slow start when it joins, and again when it takes slots from other nodes. The
-// default spares an heir and a node that restarts in place, whose keys would move twice.
+// warmUp begins a node's slow start when it joins, and again when it takes slots from other nodes. Unless the slow start
+// is configured explicitly, an heir of slots and a node that restarts in place get none, because their keys would move twice.
 func (p *pool) warmUp(now mono.Time, n *node, joins, inUse bool) {
 	switch isHeir, gains := p.gains[n.conf.ID]; {
 	case isHeir && !p.conf.SlowStartWritten:
@@ -57,7 +58,8 @@ func placesSessions(conf *core.Pool) bool {
 	return conf.Settings.Keeps == core.KeepsSessions && conf.Settings.Remember > 0
 }
 
-// settleNewcomers lets package rollout count the sessions of the pool's nodes.
+// settleNewcomers passes the nodes' session counts to package rollout, so that a lone newcomer that already has half of
+// its share does not also adopt the sessions of a node that leaves.
 func (p *pool) settleNewcomers(now mono.Time) {
 	if p.view.Table == nil || !p.view.KeepsSessions() {
 		return

@@ -12,10 +12,10 @@ import (
 // Without a shared store, each voter's vote is cast by one balancer at a time:
 //
 //   - A voter whose shutdown would leave the others without a majority lends its vote to another
-//     voter, its delegate. It saves that first, so the vote also stays with the delegate after a restart.
-//   - A balancer that starts on the state of a stopped one, under another name, casts that one's vote.
+//     voter, its delegate. It saves the loan first, so the vote also stays with the delegate after a restart.
+//   - A balancer that starts on the state of a stopped balancer, under another name, casts the stopped balancer's vote.
 //
-// Both last only until the next list of voters. A balancer that crashes or cannot save its Seat lends
+// Both cases last only until the next list of voters. A balancer that crashes or cannot save its Seat lends
 // nothing, and can be removed only by a majority without it.
 
 // Seat records which vote belongs to a state directory, and who casts it.
@@ -23,7 +23,7 @@ type Seat struct {
 	Member   core.MemberID `json:"member"`
 	Stopped  bool          `json:"stopped,omitempty"` // the last process has shut down
 	Delegate core.MemberID `json:"heir,omitempty"`    // the balancer that has borrowed the vote
-	// LacksPins makes the wait of State.LacksPins outlast a restart. It is set only in a Seat that is saved.
+	// LacksPins makes the next process go on waiting for the other balancers' pins; see data.go. It is set only in a Seat that is saved.
 	LacksPins bool `json:"lacks_pins,omitempty"`
 }
 
@@ -84,7 +84,7 @@ func (c *clusterState) seatOf(id core.MemberID) Seat {
 	return Seat{Member: cmp.Or(p.state.FormerName, id), Delegate: p.state.Delegate}
 }
 
-// currentName returns the reachable balancer that has taken over from an unreachable one, or else id.
+// currentName returns the reachable balancer that has taken over the state of id while id is unreachable, or else id.
 func (c *clusterState) currentName(id core.MemberID) core.MemberID {
 	if c.isReachable(id) {
 		return id
@@ -135,8 +135,8 @@ func (c *clusterState) finalSeat(now mono.Time) Seat {
 }
 
 // othersKeepMajority reports whether the voters that stay are a majority, even if the leader changes the list
-// before it learns of this shutdown. It may retire those that have lent their vote, and admit balancers
-// that have just started, or have just gone again.
+// before it learns of this shutdown. The leader may retire voters that have lent their vote, and admit balancers
+// that have just started, even if they have just become unreachable again.
 func (c *clusterState) othersKeepMajority(now mono.Time) bool {
 	voters := slices.DeleteFunc(slices.Clone(c.manifest.Voters), c.willNotReturn)
 	for id, p := range c.peers {
@@ -162,7 +162,8 @@ func (c *clusterState) stop(seat Seat) {
 	c.stopping = true
 }
 
-// resetSeat gives this balancer an ordinary Seat again, once a former name or a delegate is obsolete. It reports whether it has.
+// resetSeat makes this balancer cast its own vote under its own name again, once its former name or its delegate is obsolete.
+// It reports whether the Seat has changed.
 func (c *clusterState) resetSeat() (changed bool) {
 	own := Seat{Member: c.self.ID}
 	if c.seat == own || c.stopping {

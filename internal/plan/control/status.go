@@ -14,9 +14,9 @@ import (
 type Facts struct {
 	status     core.Status
 	pools      []*poolFacts
-	yields     bool // for Loop.Yields
-	reachesAll bool // for Loop.ReachesAllBalancers
-	outOfSync  bool // for Loop.OutOfSync
+	yields     bool // this balancer must not lead, because another had its name first
+	reachesAll bool // no voter that may still be serving is unreachable; see awaitsVoter
+	outOfSync  bool // this balancer has lacked tables or addresses for some seconds, and a serving peer has not
 }
 
 // poolFacts holds the facts of one pool and pointers to its live counters. The slices are in node

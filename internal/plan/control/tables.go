@@ -140,7 +140,8 @@ func (w *World) tableBase(now mono.Time, id core.PoolID, hash core.Hash) tableBa
 	return b
 }
 
-// removalTimes returns the value for place.Input.RemovedAt.
+// removalTimes returns when each removed node in the roster last had a weight, so that package place forgets the oldest
+// first. A node that still has requests or connections gets place.StillInUse, and is not forgotten.
 func (p *pool) removalTimes() map[core.NodeID]mono.Time {
 	times := map[core.NodeID]mono.Time{}
 	for _, n := range p.nodes {
@@ -207,7 +208,7 @@ func (b *tableBase) keepUnconfirmed(nodes []core.Node) []core.Node {
 }
 
 // allVotersListed reports whether every voter, also a retired one, has sent its lists to this
-// process. After a restart, unreachable voters have not; see keepUnconfirmed.
+// process. After a restart, the lists of unreachable voters are missing, so keepUnconfirmed keeps the table's nodes.
 func (c *clusterState) allVotersListed() bool {
 	return !slices.ContainsFunc(votersAndRetired(c.manifest), func(id core.MemberID) bool {
 		p := c.peers[id]

@@ -15,12 +15,12 @@ import (
 //  2. All reachable balancers report the table's epoch.
 //  3. After storeTime, the requests go to the new owner.
 //
-// A balancer that does not report delays that by at most core.TransferWait. A failover needs no table, and does not wait.
+// A balancer that does not report delays the requests by at most core.TransferWait. A failover needs no table, and does not wait.
 
 // storeTime covers the tenth of a second in which an event loop notices a table, and the old owner's saving of the room.
 const storeTime = 500 * time.Millisecond
 
-// transfer is one change of a pool's table that is still in these steps.
+// transfer is a change of a pool's table during which the requests for moved rooms still wait.
 type transfer struct {
 	core.Transfer
 	pool   *pool
@@ -28,7 +28,8 @@ type transfer struct {
 	endsAt mono.Time
 }
 
-// beginTransfer must be called before a pool gets a new table.
+// beginTransfer records the current owners of a pool with moves and long connections, so that requests wait if their room
+// moves. It must be called before the pool gets its new table.
 func (w *World) beginTransfer(now mono.Time, p *pool) {
 	if p.mover == nil || p.view.Table == nil || !p.hasLongConnections() {
 		return
@@ -43,7 +44,7 @@ func (p *pool) hasLongConnections() bool {
 	return slices.ContainsFunc(p.nodes, func(n *node) bool { return n.live.Conns.Load() > 0 || p.mover.sum.Nodes[n.conf.ID] > 0 })
 }
 
-// advanceTransfers ends the transfers that are complete, and shows the data path the oldest of each pool's others.
+// advanceTransfers ends the transfers that are complete, and publishes each pool's oldest remaining transfer to the data path.
 func (w *World) advanceTransfers(now mono.Time) {
 	if len(w.transfers) == 0 {
 		return

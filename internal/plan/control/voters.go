@@ -35,7 +35,7 @@ func (c *clusterState) isRetired(id core.MemberID) bool {
 	return c.manifest != nil && slices.Contains(c.manifest.Unreachable, id) && !c.isVoter(id)
 }
 
-// isDraining reports whether a balancer's last known state is a shutdown. An upgrade is none.
+// isDraining reports whether a balancer's last known state is a shutdown. An upgrade does not count as a shutdown.
 func (c *clusterState) isDraining(id core.MemberID) bool {
 	if id == c.self.ID {
 		return c.condition.Draining
@@ -84,8 +84,8 @@ func (c *clusterState) trackVoters(now mono.Time) {
 	c.noteCaughtUp()
 }
 
-// noteCaughtUp sets peer.caughtUp. Until then a peer may have lent its vote, or have a later list of
-// voters in which its vote or ours is missing.
+// noteCaughtUp marks the reachable balancers whose votes may count: their State has arrived, and they have no later term
+// of our tables. Until then a peer may have lent its vote, or have a later list of voters in which its vote or ours is missing.
 func (c *clusterState) noteCaughtUp() {
 	for _, id := range c.balancers {
 		p := c.peers[id]
@@ -204,7 +204,7 @@ func (c *clusterState) nextVoters(now mono.Time, prev *core.Manifest) (voters, u
 	return voters, c.unreachableOf(awaited, voters)
 }
 
-// unreachableOf returns those of the awaited balancers that are unreachable, or no voters. It modifies awaited.
+// unreachableOf returns the balancers in awaited that are unreachable or are not in voters, sorted. It modifies awaited.
 func (c *clusterState) unreachableOf(awaited, voters []core.MemberID) []core.MemberID {
 	unreachable := slices.DeleteFunc(awaited, func(id core.MemberID) bool { return slices.Contains(voters, id) && c.isReachable(id) })
 	slices.Sort(unreachable)
@@ -214,8 +214,8 @@ func (c *clusterState) unreachableOf(awaited, voters []core.MemberID) []core.Mem
 // admit adds the balancers that may join to voters.
 //
 // A newcomer may shut down before it receives the new list, and would then not lend its vote. The voters
-// that know of their vote must therefore remain a majority. Those that shut down make room for that, and
-// further newcomers wait until the earlier ones have the list.
+// that know of their vote must therefore remain a majority. Voters that are shutting down are removed to keep
+// that majority, and further newcomers wait until the earlier ones have the list.
 func (c *clusterState) admit(now mono.Time, voters []core.MemberID) []core.MemberID {
 	undecided := func(id core.MemberID) bool { return c.isUndecided(now, id) }
 	for _, id := range c.balancers {
@@ -235,7 +235,7 @@ func (c *clusterState) admit(now mono.Time, voters []core.MemberID) []core.Membe
 	return voters
 }
 
-// makeRoom removes voters that shut down, until those that know of their vote are a majority.
+// makeRoom removes voters that are shutting down, until the voters that know of their vote are a majority.
 func (c *clusterState) makeRoom(voters []core.MemberID) []core.MemberID {
 	for c.mayRetire() && !isMajority(voters, c.knowsItsVote) {
 		i := slices.IndexFunc(voters, c.isDraining)
@@ -284,8 +284,8 @@ func (c *clusterState) mayJoin(id core.MemberID) bool {
 	return id != "" && id == id.Name() && c.seatOf(id).Delegate == "" && !c.isDraining(id)
 }
 
-// retire removes the voters that have lent their vote or have shut down. A short list keeps the
-// latter while the others are a majority, so that a voter that restarts can make up for another that
+// retire removes the voters that have lent their vote or have shut down. A list of at most minVoters keeps its
+// stopped voters while the others are a majority, so that a voter that restarts can make up for another that
 // fails meanwhile.
 func (c *clusterState) retire(voters []core.MemberID) []core.MemberID {
 	voters = slices.DeleteFunc(voters, func(id core.MemberID) bool { return c.seatOf(id).Delegate != "" })

@@ -19,7 +19,7 @@ type missingState struct {
 	wants       map[catchup.Kind][]catchup.Want
 	behindSince mono.Time  // 0 if no tables or addresses are missing
 	epoch       core.Epoch // in effect at the last step
-	behind      bool       // see State.Behind
+	behind      bool       // tables or addresses have been missing for behindAfter
 }
 
 // reportWants emits a SetMissing action for each kind of state whose wants have changed.
@@ -35,7 +35,7 @@ func (w *World) reportWants(now mono.Time) {
 	switch {
 	case len(tables)+len(addresses) == 0 && w.cluster.held == nil:
 		l.behindSince = 0
-	case l.behindSince == 0, l.epoch != w.cluster.epoch() && len(w.unknownNodes) == 0: // it may just be following many changes
+	case l.behindSince == 0, l.epoch != w.cluster.epoch() && len(w.unknownNodes) == 0: // a balancer that advances is not stuck
 		l.behindSince = now
 	}
 	l.epoch = w.cluster.epoch()
@@ -78,9 +78,9 @@ func (c *clusterState) tableWants() []catchup.Want {
 	return []catchup.Want{want}
 }
 
-// editWants lists each version of the edits that may have something new. With a shared store those
-// are the later revisions, which a peer can supply while the store is unreachable. Without one, only
-// a merge shows which side lacks something.
+// editWants lists the peers' versions of the edits that may contain changes that this balancer lacks. With a shared
+// store it lists the later revisions, which a peer can supply while the store is unreachable. Without a store it lists
+// every different digest, because only a merge shows which side lacks a change.
 func (w *World) editWants() (wants []catchup.Want) {
 	c := &w.cluster
 	for _, id := range c.balancers {
@@ -107,7 +107,8 @@ func (w *World) editWants() (wants []catchup.Want) {
 	return wants
 }
 
-// editsVersion returns MemberStatus.Edits for a balancer's State.
+// editsVersion returns the version of a balancer's edits for the status: the revision in the shared store, or else a
+// short digest. It returns "" if the balancer uses another store or has reported no digest.
 func (c *clusterState) editsVersion(s *State) string {
 	switch {
 	case s.Store != c.store:
@@ -131,7 +132,7 @@ func (w *World) outOfSync() bool {
 }
 
 // KnowsPeers reports whether another balancer is reachable, and all reachable ones have sent their
-// State. The SetMissing actions so far then cover all that they have.
+// State. The SetMissing actions so far then list everything that this balancer must fetch from them.
 func (w *World) KnowsPeers() bool {
 	c := &w.cluster
 	silent := func(id core.MemberID) bool { return id != c.self.ID && c.peers[id].state == State{} }

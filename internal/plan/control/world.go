@@ -27,7 +27,7 @@ const (
 	routineGap = 250 * time.Millisecond
 
 	// manyPools is the number of pools beyond which a node's first pass gets no snapshot of its own, but waits for the next
-	// tick. A snapshot takes time for each pool, so a start would otherwise take time for each pair of them.
+	// tick. A snapshot's cost grows with the number of pools, so the time for a start would otherwise grow quadratically.
 	manyPools = 100
 )
 
@@ -43,7 +43,7 @@ type World struct {
 	listenerFinder ListenerFinder
 	edits          *core.Edits                       // nil if none were received
 	listings       []core.Listing                    // one per node source and pool
-	awaited        []core.Listing                    // see awaited.go
+	awaited        []core.Listing                    // nodes that stay in their tables although no source offers them; see awaited.go
 	overridden     map[core.PoolID]intent.Overridden // listed values that edits override, for the status
 	unknownPools   map[core.MemberID][]core.PoolID
 	announcers     []core.Announcer // as last reported
@@ -68,7 +68,7 @@ type World struct {
 	censusBy       mono.Time     // when the startup wait for the census ends
 	nextStep       mono.Time     // time of the next step of group moves
 	nextGroups     mono.Time     // earliest time for the next Groups message
-	groupsPending  bool          // that message may be due
+	groupsPending  bool          // a Groups message may be waiting for nextGroups
 	groupsGap      time.Duration // current interval between Groups messages
 	missingState   missingState
 	hasGroups      bool      // a pool has a mover
@@ -93,7 +93,7 @@ type Origin struct {
 	Histories  []moves.History // group histories from the previous process
 	Seat       Seat            // as the previous process saved it
 	Replacing  bool            // the previous process still runs, and has the gossip port until TookOver
-	Unhealthy  []UnhealthyNode // from that process; nil if it has handed over no list
+	Unhealthy  []UnhealthyNode // the previous process's unhealthy nodes; nil if it has handed over no list
 	HasSeeds   bool            // the configuration has seeds for finding other balancers
 	KeepsData  bool            // the configuration has a pool that keeps data
 
@@ -263,7 +263,8 @@ func (p *pool) describeFallback() string {
 	return "requests are tried anyway"
 }
 
-// updateRecentlyUp sets RecentlyUp in a pool's new view.
+// updateRecentlyUp records in a pool's new view whether requests that reach no node should wait. They do so while a node
+// works, and for core.NodeWait afterwards, because the nodes may be restarting.
 func (w *World) updateRecentlyUp(now mono.Time, p *pool) {
 	beginsEmpty := p.conf.Exact || p.conf.Health.MustPass // its first node may be about to start or to pass
 	switch {
@@ -292,8 +293,8 @@ func (w *World) isPublished() bool {
 	})
 }
 
-// indexPools returns the PoolRefs for pools. It reuses those of the last snapshot, which may be nil,
-// if that has the same pools in the same order.
+// indexPools returns the PoolRefs for pools. It reuses the map of the last snapshot if the pools and their order
+// are unchanged. last may be nil.
 func indexPools(pools []core.PoolView, last *core.Snapshot) map[core.PoolID]core.PoolRef {
 	same := last != nil && len(last.Pools) == len(pools)
 	for i := 0; same && i < len(pools); i++ {
