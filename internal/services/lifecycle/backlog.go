@@ -45,6 +45,8 @@ func (b *Backlog) Step(now int64, ready time.Duration, r core.RequestFigures) (q
 	return r.Pending - b.parallel - 1
 }
 
+// noteResponse records the fastest recent response, which had ahead requests before it. That response sets the usual time
+// if it had no queue, or was faster than usual. A prompt response ends the run of slow responses.
 func (b *Backlog) noteResponse(now int64, took time.Duration, ahead int) {
 	if ahead == 0 || b.usual == 0 || took < b.usual {
 		b.usual = took

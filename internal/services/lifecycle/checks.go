@@ -2,22 +2,23 @@ package lifecycle
 
 import "time"
 
-// A running program repeats its HTTP readiness check. That must never make things worse for its clients:
+// A running program repeats its HTTP readiness check. The checks must never make things worse for its clients:
 //
 //  1. A program that passes is checked again only after it has had a client. A check often queries a
 //     database, which could otherwise never sleep.
 //  2. A check without a response may occupy one of the program's few threads. It is repeated soon only
 //     if clients get no response either.
 //  3. Any pass counts, however late it comes.
-//  4. A program that has not passed for failTime is reported. One lost check is not enough for that.
-//  5. It loses its clients only to a running instance that passes (shun.go) or, if it hangs, to its pool's fallback.
-//  6. It is stopped only if it serves no client anyway: its clients are stuck, or go to other instances.
-//     Its next start could not get ready while the cause lies outside the program.
+//  4. A program that has not passed for failTime is reported as failing, but not after a single lost check.
+//  5. A failing program loses its clients only to a running instance that passes (shun.go) or, if the program hangs,
+//     to its pool's fallback.
+//  6. A failing program is stopped only if it serves no client anyway: its clients are stuck, or go to other instances.
+//     If the cause lies outside the program, a restarted program could not get ready.
 
 const (
 	// CheckTimeout is how long a program may take to respond to a check that it has accepted.
 	CheckTimeout = 30 * time.Second
-	// checkPause is the minimum time between two checks. A check without a response is overdue after it.
+	// checkPause is the minimum time between two checks. A check without a response is overdue after this time.
 	checkPause = 4 * time.Second
 	// A slow check is followed by a pause of checkCostRatio times its duration, up to longCheckPause.
 	checkCostRatio = 10
@@ -39,22 +40,23 @@ const (
 type Checks struct {
 	Began     int64 // start of the latest check
 	NotBefore int64 // earliest start of the next check
-	Requested bool  // by Recheck
+	Requested bool  // a Recheck event has requested a check, even without a client
 
-	PassedAt     int64 // time of the latest pass, which may be the one for readiness
+	PassedAt     int64 // time of the latest pass, which may be the readiness check at the start
 	PassingSince int64 // time of the first pass since the program last missed a check
 
 	Count    int    // checks that began after PassedAt
-	Since    int64  // start of the first of those
-	Error    string // why the latest one failed; empty while it has no response
+	Since    int64  // start of the first check after PassedAt
+	Error    string // why the latest check failed; empty while that check has no response
 	MissedAt int64  // latest time at which the program is known to have been unable to pass
 
-	Failure    string // see Machine.Failing
+	Failure    string // how the program fails its checks, once that has been reported; see Machine.Failing
 	ReportedAt int64  // when Failure was first set
 	Shunned    bool   // new clients should go to other instances
 }
 
-// Failing describes how the program fails its checks, or returns "". That lasts while it is being stopped.
+// Failing describes how a running program fails its checks, or returns "". The description also applies after SIGTERM,
+// until the program has exited.
 func (m *Machine) Failing() string {
 	if m.State != Running && m.State != Ending {
 		return ""
@@ -63,8 +65,8 @@ func (m *Machine) Failing() string {
 }
 
 // Hangs reports whether a failing program responds to neither its check nor its clients. Its pool's fallback then gets
-// all clients, so the verdict expires after stallTime without one, and the next client tests it. A program that does not
-// even accept its check needs no such test.
+// all clients, so the verdict expires after stallTime without a client, and the next client tests the program. The verdict
+// does not expire while the program does not even accept its check.
 func (m *Machine) Hangs() bool {
 	p := &m.Progress
 	silent := m.Failing() != "" && m.Checks.Error == ""
@@ -79,7 +81,7 @@ func (m *Machine) resetChecks() {
 	m.Checks = Checks{PassedAt: m.now, PassingSince: m.now}
 }
 
-// watchChecks judges the checks of a running program, and begins the next one if it is due.
+// watchChecks judges the checks of a running program, and begins the next check if it is due.
 func (m *Machine) watchChecks(e Observed) {
 	if m.Service.Ready.HTTP == "" {
 		m.resetChecks() // a reload may have removed the check
@@ -95,6 +97,9 @@ func (m *Machine) watchChecks(e Observed) {
 	}
 }
 
+// isCheckDue reports whether the next check should begin. After a pass, it waits for a client, so that a database can
+// sleep (rule 1). After an error or a Recheck, it waits only for NotBefore. A check without a response may occupy a thread,
+// so it is repeated with a backoff, except for the first few while clients get no response either (rule 2).
 func (m *Machine) isCheckDue(e Observed) bool {
 	c := &m.Checks
 	switch {
@@ -199,7 +204,8 @@ func (m *Machine) computes() bool {
 	return m.Progress.ComputedAt > m.Checks.Since && !m.past(m.Progress.ComputedAt, hangTime)
 }
 
-// isBeyondRecovery reports whether a failing program should be stopped.
+// isBeyondRecovery reports whether a failing program should be stopped, because it has served neither a check nor a client
+// for too long (rule 6). The limit is hangTime, or giveUpTime if the program may still be working.
 func (m *Machine) isBeyondRecovery(e Observed) bool {
 	c := &m.Checks
 	p := &m.Progress

@@ -11,9 +11,9 @@ import (
 )
 
 // Deployment brings the instances of a service to the configured version. If two versions may overlap,
-// it starts a successor beside the instances, waits until that is ready, and lets it replace one of them.
-// This repeats until none is outdated. The first instance is replaced last. Otherwise each instance stops,
-// and then starts with the new version.
+// it starts a successor beside the instances, waits until the successor is ready, and lets it replace one instance.
+// This repeats until no instance is outdated. The first instance is replaced last. If the versions may not overlap,
+// each instance stops, and then starts with the new version.
 //
 //	           change, restart          Order            none is outdated
 //	Deployed ─────────────────▶ Queued ───────▶ Replacing ───────────────▶ Deployed
@@ -39,7 +39,7 @@ type Setback struct {
 	Attempts int
 	Timeouts int   // attempts whose successor never got ready
 	RetryAt  int64 // time of the next attempt
-	Excused  bool  // the first failure has not counted; see Order
+	Excused  bool  // the first failure did not count, because a dependency was restarting; see Order
 	// Final is set after an operator's Restart, which is not retried. The operator may be replacing the program's files.
 	Final bool
 }
@@ -60,7 +60,7 @@ const (
 	firstRetryPause   = 5 * time.Second
 	longestRetryPause = 5 * time.Minute
 	// A successor must get ready within readyTime, or readyFactor times the previous version's start. The
-	// limit doubles each time that it is missed, so that any version that does get ready is deployed in the end.
+	// limit doubles each time that a successor misses it, so that any version that does get ready is deployed in the end.
 	readyTime    = 10 * time.Minute
 	readyFactor  = 4
 	maxDoublings = 8
@@ -175,6 +175,8 @@ func (d *Deployment) Step(all Instances, e Event) {
 	all.Broadcast(e)
 }
 
+// restartsBySuccessor reports whether an operator's Restart starts a successor, instead of stopping the instances first.
+// The versions must be allowed to overlap, and either an instance must be serving or a deployment must be unfinished.
 func (d *Deployment) restartsBySuccessor(all Instances) bool {
 	current, _ := all.Machines()
 	if first := current[0]; first.Gone || !d.overlaps(first) {

@@ -21,9 +21,9 @@ type (
 		Now  bool // kill the program without waiting for anything
 
 		Deadline int64         // with Last, the time by which Roost should have exited; 0 if it is unknown
-		Reserved time.Duration // the part of that time which its dependencies need afterwards
+		Reserved time.Duration // time before Deadline that the service's dependencies need to stop after it
 	}
-	// Waiting is the response to Watch.
+	// Waiting reports that a connection is queued, or that the frozen program has data to read. It is the response to Watch.
 	Waiting struct {
 		Own bool // the connection is from the program itself, so it is not activity
 	}
@@ -55,7 +55,8 @@ type (
 		Relay    bool   // the program can start, but cannot be given a listener
 		Again    bool   // the next start uses different settings, so retry immediately
 	}
-	// Observed is the response to Observe. A starting program has only Waiting.
+	// Observed reports the program's connections and CPU use, in response to Observe. For a starting program, only the
+	// field Waiting is set.
 	Observed struct {
 		Open       int           // connections that the program has accepted
 		Arrived    bool          // a client has connected since the last Observed, even if it has left again
@@ -77,7 +78,7 @@ type (
 		CheckQueued bool  // the program has not accepted its latest check
 		Needed      bool  // other instances use its sockets, so it must stay awake
 	}
-	// Checked is the result of a Check. There is none if the check times out.
+	// Checked is the result of a Check. A check that times out produces no event.
 	Checked struct {
 		Instance int
 		Error    string // empty if it passed
@@ -130,7 +131,7 @@ type (
 	Thaw   struct{}
 	// Observe requests an Observed event, which must be delivered before any other event.
 	Observe struct{}
-	// Check begins an HTTP check of the running program, in the background. An earlier one may still be
+	// Check begins an HTTP check of the running program, in the background. An earlier check may still be
 	// in progress.
 	Check struct{ Instance int }
 	// Watch requests a single Waiting event as soon as a connection is queued on the listener, or

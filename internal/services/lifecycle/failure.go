@@ -24,7 +24,7 @@ const (
 	// wrongPortTime is how long a program may listen only on other ports before that is reported.
 	wrongPortTime = 5 * time.Second
 	// listenTime is how long a start may take before it is reported. The clients of the service's own
-	// listener are then refused. Behind a pool, they wait until its timeouts end.
+	// listener then get a 503. Behind a pool, clients wait until the pool's timeouts end.
 	listenTime = time.Minute
 )
 
@@ -166,8 +166,9 @@ func (m *Machine) afterExit() {
 	}
 }
 
-// restartsItself reports whether a failed program starts again without a client. A program that could not
-// start does, so that its clients are refused at once until it listens, unless it would evict another.
+// restartsItself reports whether a failed program starts again without a client. Besides a program that always runs,
+// a program that never listened does so, and its clients get a 503 at once until it listens. A service with Exclusive
+// waits for a client instead, because its start could evict another service.
 func (m *Machine) restartsItself() bool {
 	return m.alwaysRuns() || (m.Listened == 0 && len(m.Service.Exclusive) == 0)
 }

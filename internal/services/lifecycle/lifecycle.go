@@ -92,16 +92,16 @@ type Machine struct {
 	Listened     int64         // when it first listened; 0 if it has not
 	Active       int64         // last activity: data, connections, CPU use or an operator's command
 	ObservedAt   int64         `json:"Looked"` // time of the last Observed event
-	Open         int           // open connections at that time
-	CPU          time.Duration // total CPU time at that time
-	Uploaded     uint64        // Observed.Uploaded at that time
+	Open         int           // open connections at ObservedAt
+	CPU          time.Duration // total CPU time at ObservedAt
+	Uploaded     uint64        // bytes sent on open outbound connections, at ObservedAt
 	Traffic      int64         // last client activity
 	Arrival      string        // describes the last connection that Observed.Arrived reported; empty if none
 	KeptUpBy     string        // readable reason why it is not stopping; empty if none
 	Reported     int64         // the value of Traffic for which KeptUpBy was logged
 	NotReady     string        // why the last readiness check failed
 	Fresh        bool          // just frozen; the Observed event is still pending
-	CloseBy      int64         // if thawed to close idle connections, the deadline for that
+	CloseBy      int64         // deadline for closing idle connections, if the program was thawed to close them; otherwise 0
 	StopFrom     int64         // earliest time to try stopping
 	Other        uint16        // a port that it listens on instead of the configured one
 	Late         bool          // its failure to listen in time was logged
@@ -113,11 +113,11 @@ type Machine struct {
 	Pause        time.Duration // backoff before the next start
 	Held         bool          // stopped by an operator; Min is ignored until the next start
 	Gone         bool          // removed from the configuration
-	Last         bool          // as in Unwanted
-	Deadline     int64         // as in Unwanted
-	Reserved     time.Duration // as in Unwanted
+	Last         bool          // Roost is shutting down with no successor, so idle connections do not delay the stop
+	Deadline     int64         // with Last, the time by which Roost should have exited; 0 if it is unknown
+	Reserved     time.Duration // time before Deadline that the service's dependencies need to stop after it
 	Stale        bool          // started before an operator's Restart, which a Deployment carries out
-	SpareAt      int64         // last StandIn, if that has started it and it is not ready yet; otherwise 0
+	SpareAt      int64         // when the instance was last needed, if it was started as a spare and is not ready yet; otherwise 0
 	Faults
 	Turn
 	Checks   Checks
@@ -203,6 +203,8 @@ func (m *Machine) past(at int64, d time.Duration) bool { return m.now-at >= int6
 // Earliest returns the earlier of two times, where 0 means never.
 func Earliest(a, b int64) int64 { return min(cmp.Or(a, b), cmp.Or(b, a)) }
 
+// alwaysRuns reports whether the service's Min keeps the program running without clients. An operator's Stop, or the
+// service's removal, overrides Min.
 func (m *Machine) alwaysRuns() bool { return m.Service.Min > 0 && !m.Held && !m.Gone }
 
 // wanted applies the service's current configuration.

@@ -17,7 +17,8 @@ import (
 //  3. A failure ends the attempts of the whole group, and all its members try again at the same time.
 //  4. The first failure does not count if a dependency was restarting. The next attempt follows that restart.
 
-// restartWait limits the wait of rule 4, because dependencies that take turns may restart all the time.
+// restartWait limits how long the attempt after an excused failure waits for a dependency's restart (rule 4), because
+// dependencies that take turns may restart all the time.
 const restartWait = 30 * time.Second
 
 // Member is the state of one service's Deployment. A service that is in no group forms its own.
@@ -60,7 +61,7 @@ func (d *Deployment) Follow(all Instances, was, next Member) {
 }
 
 // Order returns the members with their next phases. It must be called again when a phase has changed,
-// soon if a member is still Queued, and at the RetryAt of one that AwaitsRetry.
+// soon if a member is still Queued, and at the RetryAt of each member that AwaitsRetry.
 func Order(now int64, all []Member) []Member {
 	next := slices.Clone(all)
 	groups := map[core.ServiceID][]*Member{}
@@ -82,6 +83,8 @@ func Order(now int64, all []Member) []Member {
 	return next
 }
 
+// orderGroup sets the next phases of one group's members. A failure ends the attempts of the whole group (rules 3 and 4).
+// Otherwise the queued members proceed once the dependencies allow it, and one at a time if versions overlap (rules 1 and 2).
 func orderGroup(now int64, group []*Member, deps dependencies) {
 	queued := inPhase(group, Queued)
 	endAttempts := func(next Phase, s Setback) {
@@ -122,7 +125,7 @@ func firstServing(members []*Member) *Member {
 	return nil
 }
 
-// unrest describes a service and all that it depends on. The highest value among them counts.
+// unrest describes whether a service is restarting or deploying. For several dependencies, the highest value counts.
 type unrest uint8
 
 const (
@@ -139,8 +142,8 @@ type dependencies struct {
 	found   map[core.ServiceID]unrest
 }
 
-// holdUp reports whether a deployment must wait for the service's dependencies. At first it does not wait for their
-// restart, because the old version may be unable to work from then on.
+// holdUp reports whether a deployment must wait for the service's dependencies. It waits for a dependency's restart only
+// after an excused failure. The first attempt does not wait, because the old version may be unable to work after that restart.
 func (d dependencies) holdUp(now int64, m *Member) bool {
 	below := d.below(m)
 	awaitsRestart := m.Excused && now < m.RetryAt
@@ -167,6 +170,8 @@ func (d dependencies) below(m *Member) (highest unrest) {
 	return highest
 }
 
+// unrestOf returns the unrest of m alone. A deployment that has failed or is overdue does not count as deploying, so that
+// the services that depend on m can proceed (rule 1).
 func (d dependencies) unrestOf(m *Member) unrest {
 	switch {
 	case m.Phase != Deployed && m.Problem == "" && !d.overdue[m.Group]:

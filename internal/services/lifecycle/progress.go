@@ -24,7 +24,7 @@ type Progress struct {
 	StalledAt  int64 // since when clients have waited without any response, or 0
 	ComputedAt int64 // start of the last interval in which the program used more CPU time than an idle one
 	Backlog    int   // clients that were queued or had no response at the last observation
-	Stuck      int   // Observed.Stuck at that time
+	Stuck      int   // connections at the last observation whose request had been unanswered for one to a few seconds
 	Fewest     int   // lowest number of processes at any observation
 
 	Unconfirmed UnconfirmedVisits
@@ -32,10 +32,10 @@ type Progress struct {
 
 // UnconfirmedVisits counts the observations of clients since the last certain response to a client or a check.
 // A program with an event loop accepts and closes connections even while all its requests hang, so that its clients
-// seem to be served. Unlike served ones, however, they are often seen waiting.
+// seem to be served. Unlike served clients, however, they are often seen waiting.
 //
 // This applies only behind an HTTP route, where every response leaves a trace: the balancer keeps the connection open, or the
-// program closes it. Otherwise curl leaves none after a slow page.
+// program closes it. Without such a route, a client such as curl leaves no trace of a slow page that it has received.
 type UnconfirmedVisits struct {
 	Since      int64
 	All, Stuck int
@@ -61,7 +61,7 @@ func (m *Machine) CountsUnconfirmedVisits() bool {
 	return leaveTraces && m.Checks.Count > 0 && m.Checks.Error == ""
 }
 
-// noteProgress updates m.Progress from an observation. previous is the time of the one before.
+// noteProgress updates m.Progress from an observation. previous is the time of the preceding observation.
 func (m *Machine) noteProgress(e Observed, previous int64) {
 	p := &m.Progress
 	backlog := e.Unanswered + e.Waiting

@@ -137,7 +137,7 @@ func (m *Machine) asleep(e Observed) {
 			m.thaw()
 			return
 		}
-		if e.Arrived { // it is no longer needed for that client, but the time until the stop starts again
+		if e.Arrived { // that client does not need a thaw, but its visit restarts the idle time until the stop
 			m.Traffic = m.now
 			m.Active = m.now
 		}
@@ -204,7 +204,7 @@ func (m *Machine) stopAt() int64 {
 	return max(m.Active+int64(m.Service.Stop), m.StopFrom)
 }
 
-// checkInterval returns how often to check a running instance, or 0 if nothing depends on that.
+// checkInterval returns how often to observe a running instance, or 0 if no decision depends on the observations.
 func (m *Machine) checkInterval() time.Duration {
 	freeze := m.freezeAfter()
 	stop := m.Service.Stop

@@ -3,8 +3,8 @@ package lifecycle
 import "slices"
 
 // An instance that fails its checks is shunned, so that new clients go to the others, only if the fault
-// is its own. When a database is away, all instances fail, but not at the same moment. Another instance
-// must therefore have been passing at a time when this one failed. An instance that owns its keys is
+// is its own. When a database is down, all instances fail, but not at the same moment. Another instance
+// must therefore have been passing at a time when this instance failed. An instance that owns its keys is
 // never shunned, because it may still be working on them.
 
 type (
@@ -97,7 +97,8 @@ func CompareChecks(now int64, all []*Machine) []Event {
 	return events
 }
 
-// compareWithWorking shuns the failing instance at index n, or requests the checks that can justify that.
+// compareWithWorking shuns the failing instance at index n, or requests the checks that can show that the
+// fault is its own.
 func compareWithWorking(all []*Machine, n int, events []Event) {
 	failed := &all[n].Checks
 	recheck := func(at int) {
@@ -119,7 +120,8 @@ func compareWithWorking(all []*Machine, n int, events []Event) {
 	}
 }
 
-// wakeSpare starts or thaws one instance, unless one is on its way. It gets clients only once it passes.
+// wakeSpare sends StandIn to one instance. It prefers an instance that is already starting or paused, and otherwise wakes
+// a stopped or frozen instance. The spare gets clients only once it passes its check.
 func wakeSpare(all []*Machine, events []Event) {
 	comes := func(m *Machine) bool { return m.State == Starting || m.State == Paused }
 	sleeps := func(m *Machine) bool { return m.State == Stopped || m.State == Frozen }

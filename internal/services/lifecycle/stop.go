@@ -76,6 +76,8 @@ func (m *Machine) drain(e Observed) {
 	m.end()
 }
 
+// hasOnlyIdleConnections reports whether no client is connecting, queued or awaiting a response, and the drain has seen
+// no data for sleepTime. A shutdown does not wait for such connections.
 func (m *Machine) hasOnlyIdleConnections(e Observed) bool {
 	return e.Waiting+e.Handshakes == 0 && !m.owesResponse(e) && m.past(max(e.LastByte, m.Since), sleepTime)
 }

@@ -33,12 +33,14 @@ type (
 func (Granted) event() {}
 func (Yield) event()   {}
 
-// Turn is the part of a Machine that takes turns. Each change of State clears it.
+// Turn is the part of a Machine that records whether it awaits or gives up a turn. Each change of State clears the Turn.
 type Turn struct {
 	AwaitsTurn bool // Paused until Granted
 	Yields     bool // Draining for another service
 }
 
+// takesTurns reports whether each start must wait for Granted: the service shares a resource through Exclusive, or belongs
+// to a group whose old instances must stop before new ones start.
 func (m *Machine) takesTurns() bool {
 	return len(m.Service.Exclusive) > 0 || (m.Service.Deploy == core.StopFirst && m.Service.Group != "")
 }
@@ -63,7 +65,7 @@ func (m *Machine) yield(to core.ServiceID) {
 }
 
 // servesBeforeYielding reports whether a drain for another service goes on, because a request seems to be in progress.
-// On the service's own listener, a client could prolong that with further requests on its connection.
+// This applies only behind a pool. On the service's own listener, a client could prolong the drain with further requests.
 func (m *Machine) servesBeforeYielding(e Observed) bool {
 	return m.Yields && m.Pooled() && !m.Gone && e.Open > 0 && !m.past(m.Since, max(longestWait, m.stopTimeout())) && (e.Unanswered > 0 || !m.past(e.LastByte, m.stopTimeout()))
 }
@@ -77,7 +79,7 @@ func (m *Machine) excludes(other *Machine) bool {
 	return slices.ContainsFunc(m.Service.Exclusive, func(name string) bool { return slices.Contains(other.Service.Exclusive, name) })
 }
 
-// turnIsOver reports whether a service should make room for one that waits.
+// turnIsOver reports whether the service should stop to make room for a waiting service.
 func (m *Machine) turnIsOver(now int64) bool {
 	switch since := func(at int64) time.Duration { return time.Duration(now - at) }; m.State {
 	case Starting:
@@ -89,7 +91,7 @@ func (m *Machine) turnIsOver(now int64) bool {
 	return m.State == Frozen
 }
 
-// Turns returns the next event for each of the machines, or nil. It must be called again soon if any is not nil,
+// Turns returns the next event for each of the machines, or nil. It must be called again soon if any event is not nil,
 // or if a machine awaits its turn. Services start in the order in which they began to wait.
 func Turns(now int64, all []*Machine) []Event {
 	var order []int
@@ -102,7 +104,7 @@ func Turns(now int64, all []*Machine) []Event {
 			stopping[m.Service.Group] = true
 		}
 	}
-	rank := func(m *Machine) int64 { // those that run come first, the newest last
+	rank := func(m *Machine) int64 { // machines with processes come first, the newest last
 		if m.hasProcesses() {
 			return m.Started - now - 1
 		}
@@ -119,7 +121,7 @@ func Turns(now int64, all []*Machine) []Event {
 		if slices.ContainsFunc(ahead, func(j int) bool { return all[j].AwaitsTurn }) {
 			continue
 		}
-		for _, j := range ahead { // m may run too, if a reload has just made it exclusive
+		for _, j := range ahead { // m may be running too, if a reload has just added its Exclusive setting
 			if all[j].turnIsOver(now) {
 				events[j] = Yield{To: m.Service.ID}
 			} else if events[j] == nil {

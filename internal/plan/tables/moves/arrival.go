@@ -10,7 +10,8 @@ import (
 //  1. It joins or changes its weight. A removed node that has groups to get back does not count as joining.
 //  2. It returns from a failure or drain, and neither has nor awaits groups of its own. A balancer that has missed
 //     the drain leaves that decision to the others.
-//  3. Displaced groups return, if it last arrived while some were displaced. Its share may have consisted of them.
+//  3. Displaced groups return, and the node last arrived while groups were displaced. The returning groups may have
+//     made up its share.
 //  4. It is left without groups soon after its join, as a failure or a split can cause.
 
 // Arrived reports, once per event, that a node has joined or changed its weight, has been healthy
@@ -29,7 +30,8 @@ func (p *Planner) Arrived() (some bool) {
 	return some && p.pool.Settings.Rebalances()
 }
 
-// observeWeight applies rule 1.
+// observeWeight marks a node as arrived if it has joined or changed its weight in a pool with groups. A removed node
+// that rejoins and has groups to get back is not marked (rule 1).
 func (p *Planner) observeWeight(n *node, old uint32) {
 	changed := n.weight > 0 && n.weight != old
 	rejoined := old == 0 && n.displaced > 0
@@ -42,7 +44,9 @@ func (p *Planner) observeWeight(n *node, old uint32) {
 	}
 }
 
-// observeArrival applies rules 2 to 4, once the node's groups are counted.
+// observeArrival marks a node as arrived if it may lack its share: it is back from a failure or drain without groups, it may
+// have lost groups that returned home, or it is empty again soon after its join (rules 2 to 4). Call it after counting the
+// node's groups.
 func (p *Planner) observeArrival(n *node, groupsReturned bool) {
 	ownsNone := n.displaced == 0 && n.groups == n.pins
 	wasEmpty := n.empty

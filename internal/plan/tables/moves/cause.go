@@ -46,7 +46,8 @@ func (p *Planner) observeOutage(n *node) {
 	n.outageAt = p.now
 }
 
-// NoteDrainEnded records the end of a node's drain. A short one can move groups between two calls of Observe.
+// NoteDrainEnded records the end of a node's drain. A short drain can move groups and end between two calls of Observe,
+// which would then infer the wrong cause for those moves.
 func (p *Planner) NoteDrainEnded(now mono.Time, id core.NodeID) {
 	if n := p.byID[id]; n != nil {
 		n.outage = Drain

@@ -9,8 +9,8 @@ import (
 )
 
 // Groups that share a slot share a node. When many slots are occupied, new groups therefore follow
-// old ones to nodes that should get none, and few empty slots are left for a new node. The table
-// then grows, as it does before a rebalance that would take sleeping groups along.
+// old groups to nodes that should get no more, and few empty slots are left for a new node. The table
+// then grows. It also grows before a rebalance that would take sleeping groups along.
 
 const (
 	// A table is crowded when more than 1/crowdedPart of its slots are occupied. It then grows to

@@ -10,7 +10,7 @@ import (
 // to the first of these that exists:
 //
 //  1. Its home, if the group is displaced and can return (returns.go).
-//  2. The least loaded node that receives groups, and has the memory for this one.
+//  2. The least loaded node that receives groups, and has the memory for this group.
 //  3. The least loaded node that is not impaired, and that does not have to shed groups itself.
 //  4. The least loaded node that is staying.
 //

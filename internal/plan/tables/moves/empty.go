@@ -9,8 +9,8 @@ import (
 
 // Moving an empty slot disconnects no client, and decides where new groups go:
 //
-//  1. A node that has just become unhealthy keeps its slots for censusLag, because a group may have connected just
-//     before the failure.
+//  1. A node that has just failed for all balancers (Node.Unhealthy) keeps its slots for censusLag, because a group may
+//     have connected just before the failure.
 //  2. A lent slot returns once its lender receives groups again.
 //  3. A slot whose owner is not open goes to the first node of its row that receives groups, or else to the least
 //     loaded such node. It is only lent, unless its first home is draining. In a pool that stores data, a failed node keeps
@@ -66,7 +66,8 @@ func (p *Planner) awaitsStore(n *node) bool {
 	return p.pool.Settings.StoresData() && n.failed() && !n.Draining && p.pool.Table.Roster[n.ref].IsOpen()
 }
 
-// ForgetLoans ends rule 2 for all slots, because the table in which they were lent has been replaced.
+// ForgetLoans keeps all lent slots from returning to their lenders (rule 2). Call it when another balancer's table replaces
+// the table in which the slots were lent.
 func (p *Planner) ForgetLoans() {
 	for _, u := range p.slots {
 		if u != nil {
@@ -81,7 +82,8 @@ func (p *Planner) lenderHasRecovered(u *unit) bool {
 	return u.lender != nil && u.lender.receives() && p.inRoster(u.lender)
 }
 
-// divert applies rule 3.
+// divert moves an empty slot to the first node of its row that receives groups, or else to fallback. Unless from is
+// draining, the slot is only lent, and returns later (rule 3).
 func (p *Planner) divert(slot uint32, from, fallback *node) {
 	if !from.Draining && p.unitAt(slot).lender == nil {
 		p.slots[slot].lender = from
@@ -96,7 +98,8 @@ func (p *Planner) divert(slot uint32, from, fallback *node) {
 }
 
 // keepEmptySlots reverts the slots that a newly built table gives to full or draining nodes because
-// they are below their share. In a pool that stores data, it reverts all that only even out the same nodes.
+// they are below their share. In a pool that stores data, it reverts the moves of all empty slots if the roster is
+// unchanged, since such moves only even out the nodes.
 func (p *Planner) keepEmptySlots(next *core.Table, step Step) {
 	t := p.pool.Table
 	onlyEvensOut := p.pool.Settings.StoresData() && slices.Equal(t.Roster, next.Roster)

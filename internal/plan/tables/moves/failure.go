@@ -7,7 +7,7 @@ import (
 )
 
 // The groups of a node that is dead, closed or removed go to their successors at once, without a step. The planner
-// only keeps a later change of the nodes from moving groups in the same way, without limits:
+// only prevents a later change, such as a recovery or a join, from also moving groups at once and without limits:
 //
 //  1. Each occupied slot and each moved group gets its current owner as its first home, if that node is open in the
 //     next table. A node that recovers or joins thus gets groups only in steps.
@@ -60,7 +60,8 @@ func (p *Planner) Keep(next *core.Table) Step {
 	return step
 }
 
-// avoidAbsentHeir gives a slot whose node has left to one that can serve it at once. An absent node has no state of its groups.
+// avoidAbsentHeir handles a slot whose owner is not open in next. If the slot's new first home is absent, the slot goes to
+// the first node of its row that can serve it at once. The absent node has no state of these groups, so nothing is lost.
 func (p *Planner) avoidAbsentHeir(next *core.Table, u *unit, step Step) {
 	if u.key != 0 || next == p.pool.Table {
 		return

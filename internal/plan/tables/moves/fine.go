@@ -74,7 +74,7 @@ func (p *Planner) stepEvery() time.Duration {
 }
 
 // Pauses reports whether a routine call of Observe with table t can be skipped, given the time of the
-// last one. To save CPU time, a large table that has not changed is observed only twice per step.
+// last call. To save CPU time, a large table that has not changed is observed only twice per step.
 func (p *Planner) Pauses(last, now mono.Time, t *core.Table) bool {
 	pause := int64(p.stepEvery() / 2)
 	return pause > int64(StepEvery) && t == p.pool.Table && int64(now)/pause == int64(last)/pause

@@ -53,7 +53,7 @@ func (p *Planner) lastUse(k core.KeyHash) (at mono.Time, remembered bool) {
 
 // rememberSlots adds the slots of all remembered ranges to p.used. The range of a key with an
 // exception does not occupy its slot, because that key is placed elsewhere. In a pool that stores
-// data it does, because another tenant may have the same range.
+// data, the range occupies its slot anyway, because another tenant may have the same range.
 func (p *Planner) rememberSlots() {
 	t := p.pool.Table
 	elsewhere := map[core.KeyRange]bool{}
@@ -200,7 +200,8 @@ func (p *Planner) Restore(h History) {
 	p.Observe(p.now, p.pool)
 }
 
-// restoreHomes gives the groups of d their home, unless they have one. slotBits is that of d's table.
+// restoreHomes records d.Home as the home of those groups of d that are still on d.At and have no home yet. slotBits is
+// the size of the table that d's slots refer to.
 func (p *Planner) restoreHomes(d Displaced, slotBits uint8) {
 	at := p.byID[d.At]
 	home := p.byID[d.Home]

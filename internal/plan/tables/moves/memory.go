@@ -16,7 +16,8 @@ import (
 //  3. The smallest groups go first, within the per-minute limit. A group stays if another node has just shed it, or
 //     if it would take a sleeping group along and enough others can move.
 //  4. Each goes to the least loaded node that is open and steady, and has the memory for it.
-//  5. Above urgentAbove, the restrictions of rule 3 end. If rule 4 finds no node, any healthy one with the memory will do.
+//  5. Above urgentAbove, any group may go, and the per-minute limit does not apply. If no open and steady node has the
+//     memory, any healthy node that has it will do.
 
 // Thresholds as fractions of a node's memory.
 const (
@@ -30,12 +31,14 @@ const (
 	memoryLag = 10 * time.Second
 )
 
-// IsShortOfMemory reports whether a node is full for that reason.
+// IsShortOfMemory reports whether a node gets no new groups because it uses too much of its memory.
 func (p *Planner) IsShortOfMemory(id core.NodeID) bool {
 	n := p.byID[id]
 	return n != nil && n.short
 }
 
+// observeMemory updates a node's memory cost per connection, and whether it is short of memory. A node becomes short at
+// fullFrom, and stays short until its use falls below fullUntil.
 func (p *Planner) observeMemory(n *node) {
 	if p.now.Sub(n.sentAt) >= memoryLag {
 		n.expected = 0
@@ -74,7 +77,8 @@ func (p *Planner) relieve(from *node) {
 	}
 }
 
-// updateDebt applies rules 1 and 2.
+// updateDebt sets the number of connections that a node must shed to get down to relieveTo. A new debt waits until the
+// node's memory report can show the last moves. The debt ends at relieveTo, or when the node fails (rules 1 and 2).
 func (p *Planner) updateDebt(from *node) {
 	reportIsCurrent := p.now.Sub(from.relieved) >= memoryLag
 	switch {

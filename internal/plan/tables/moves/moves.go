@@ -30,12 +30,12 @@ type Pool struct {
 // Node is the state of a node that the table does not contain.
 type Node struct {
 	Draining bool
-	Impaired bool    // some balancer finds the node degraded or unhealthy
+	Impaired bool    // the node is degraded, unhealthy, reported by a balancer, or unlisted; groups avoid it
 	Absent   bool    // no balancer can connect to the node, though it may keep its groups
 	Outlier  bool    // the node serves its keys badly; it keeps its groups, and gets no new ones
 	Memory   float64 // fraction of memory in use; 0 if not reported
-	// Unhealthy is set if the node has failed for all balancers but keeps its groups. See
-	// core.NodeLoad.
+	// Unhealthy is set if the node has failed for all balancers but keeps its groups. It gives the reason:
+	// core.UnhealthyServing while the node's long connections are alive, or else core.UnhealthyInGrace.
 	Unhealthy string
 }
 
@@ -72,7 +72,7 @@ type Planner struct {
 
 	reconnecting bool      // the size of some unit differs from its count until a timeout
 	skippedAt    mono.Time // time of the last observation that Skip replaced
-	restsUntil   mono.Time // see RestsUntil
+	restsUntil   mono.Time // an unused pool needs no observation before this time, unless it changes; 0 if it does not rest
 }
 
 // Observe updates the planner with the state of the pool at now.

@@ -24,8 +24,8 @@ type node struct {
 	outageAt    mono.Time
 	missedDrain bool      // a table closed it before its drain arrived here, so displaced may lack groups
 	displaced   int       // groups that will return to the node
-	returning   int       // those of displaced that it has room for now
-	displacedAt mono.Time // when the last of those groups left
+	returning   int       // displaced groups that the node can take back now
+	displacedAt mono.Time // when the last displaced group left
 
 	units  []*unit // movable units that the node owns, smallest first
 	load   int     // connections of all its units
@@ -35,7 +35,7 @@ type node struct {
 	sleepers []*unit // its units without connections
 	mixed    int     // number of its units with both connected and sleeping groups
 	groups   int     // number of units that it owns
-	pins     int     // number of those that are pinned
+	pins     int     // number of its pinned units
 
 	credit   float64   // connections that may be moved to the node now
 	owed     int       // connections that it must shed to free memory
@@ -62,8 +62,8 @@ func (n *node) receives() bool { return n.open() && !n.Impaired }
 // full reports whether the node works, but has no room for more groups.
 func (n *node) full() bool { return n.short || n.Outlier || n.Unhealthy == core.UnhealthyServing }
 
-// failed reports whether the node cannot serve its groups. That includes its grace time, which may end earlier on
-// the leader than here.
+// failed reports whether the node cannot serve its groups. A node in its grace time counts as failed, because the grace
+// may end earlier on the leader than here.
 func (n *node) failed() bool { return !n.serves || n.Unhealthy == core.UnhealthyInGrace }
 
 // steady reports whether a node has been healthy for long enough to receive optional moves.

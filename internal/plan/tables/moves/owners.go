@@ -74,7 +74,8 @@ func (p *Planner) observeOwner(u *unit, owner *node) {
 			u.movingUntil = p.now.Add(reconnectTime).Add(time.Duration(u.size) * time.Second / time.Duration(p.pool.Settings.Rate))
 		}
 		u.shed = from.short
-		if !cause.forced() && cause != Return { // a rebalance would take the cooldown of a return for an even load
+		// A return starts no cooldown. Otherwise a rebalance could find no group to move, and conclude that the load is even.
+		if !cause.forced() && cause != Return {
 			u.cooldownUntil = p.now.Add(moveCooldown)
 		}
 	}

@@ -10,8 +10,8 @@ import (
 // These limits keep moves from overloading the nodes:
 //
 //  1. A step waits while the connections of earlier steps need more than a second to move.
-//  2. Each node earns credit at MoveSettings.Rate, and saves at most that of one step. Every connection that is moved
-//     to the node costs credit, whatever the cause.
+//  2. Each node earns credit at MoveSettings.Rate, and saves at most the credit for one step. Every connection that is
+//     moved to the node costs credit, whatever the cause.
 //  3. Rebalances and moves that free memory share the limit MoveSettings.PerMinute.
 //  4. A group has a cooldown after such a move.
 
@@ -31,7 +31,8 @@ type batch struct {
 	conns int
 }
 
-// awaitsEarlierSteps applies rule 1.
+// awaitsEarlierSteps reports whether the next step must wait, because the connections of earlier steps need more than a
+// second to move (rule 1). The wait ends after maxStepDelay.
 func (p *Planner) awaitsEarlierSteps() bool {
 	backlog := p.pool.Census.Strays + p.pool.Census.Waiting
 	return backlog > p.pool.Settings.Rate*max(1, p.receivers()) && p.now.Sub(p.lastAt) < maxStepDelay
@@ -47,7 +48,8 @@ func (p *Planner) receivers() (count int) {
 	return count
 }
 
-// renewLimits updates the limits of rules 2 and 3 for the time since the last step.
+// renewLimits adds the credit that each node has earned since the last step, and drops moves older than a minute from
+// the per-minute limit (rules 2 and 3).
 func (p *Planner) renewLimits() {
 	passed := p.now.Sub(p.lastAt)
 	p.lastAt = p.now

@@ -11,9 +11,9 @@ import (
 // an arrival (arrival.go), periodically if the nodes are uneven, or for an operator. In each step:
 //
 //  1. If the table has no empty slots for a new node, that node takes sleeping groups (crowded.go).
-//  2. The nodes below their shares receive groups, beginning with the one that lacks the most.
-//  3. Each group comes from the node with the largest excess that has a suitable one; see bestUnit. One of the two
-//     nodes must be more than endDeviation from its share.
+//  2. The nodes below their shares receive groups, beginning with the node that lacks the most.
+//  3. Each group comes from the node with the largest excess that has a group whose move narrows the gap (bestUnit).
+//     One of the two nodes must be more than endDeviation from its share.
 //  4. The move waits until the receiver is steady and has credit, and the per-minute limit allows it.
 //  5. The rebalance ends when no move is made or waiting.
 

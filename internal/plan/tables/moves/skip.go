@@ -12,7 +12,7 @@ import (
 const maxSkip = time.Minute
 
 // Skip replaces a call of Observe and returns true if a large or unused pool is unchanged and no short timeout
-// is pending. If the last step was empty, the next one would then be empty too, except in a rebalance.
+// is pending. If the last step was empty, the next step would then be empty too, except in a rebalance.
 func (p *Planner) Skip(now mono.Time, pool Pool) bool {
 	if !p.MaySkip(now) || !p.pool.equal(&pool) {
 		return false

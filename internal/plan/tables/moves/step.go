@@ -19,7 +19,7 @@ import (
 // Scope selects the kinds of move that a step may make in addition to drains.
 type Scope struct {
 	Relieve bool // relieve nodes that are short of memory, and return displaced groups
-	Even    bool
+	Even    bool // continue a rebalance
 }
 
 // Next returns the next step, and whether the nodes are as even as the planner can make them. Call

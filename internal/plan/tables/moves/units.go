@@ -33,7 +33,7 @@ type unit struct {
 	size       int
 	owner      *node // as last observed
 	home       *node // node that it left in a failure or drain, and will return to
-	lender     *node // for an empty slot, the node that gets it back once it has room
+	lender     *node // for an empty slot, the node that gets the slot back once it receives groups again
 
 	seenAt        mono.Time // when it last had connections in the census
 	usedAt        mono.Time // when it was last in use, including connections too brief for the census
@@ -217,6 +217,7 @@ func (p *Planner) exception(u *unit) *core.Exception {
 // isMove reports whether a step has made the exception, which may be nil.
 func isMove(ex *core.Exception) bool { return ex != nil && ex.Cause == core.MovedGroup }
 
+// pinned reports whether a unit has an exception that no step has made, so that the planner must not move it.
 func (p *Planner) pinned(u *unit) bool {
 	ex := p.exception(u)
 	return ex != nil && ex.Cause != core.MovedGroup

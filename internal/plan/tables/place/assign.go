@@ -207,6 +207,7 @@ func (d *draft) free(home core.NodeRef, limit []int) bool {
 	return d.slots[home] > limit[home]
 }
 
+// anyFree reports whether any node holds more slots than its limit or, if limit is nil, whether any slot has no home.
 func (d *draft) anyFree(limit []int) bool {
 	held := 0
 	for ref, n := range d.slots {

@@ -18,8 +18,8 @@ import (
 // the share of one of 100 nodes has a standard deviation of 4 %.
 const byNameSlotBits = 16
 
-// rankByName sets each row to the ranking of its slot. changed lists the nodes whose weight differs from that in prev,
-// which may be nil. prev only saves time.
+// rankByName sets each row to the ranking of its slot. changed lists the nodes whose weight has changed since prev.
+// prev may be nil: reusing its rows saves time, but does not affect the result.
 func (d *draft) rankByName(prev *core.Table, changed []core.NodeRef) {
 	canReuseRows := prev != nil && prev.Hash == core.ByNameHash() && prev.SlotBits == d.bits
 	if !canReuseRows || len(changed) > len(d.nodes)/4 {

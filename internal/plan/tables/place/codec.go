@@ -105,7 +105,7 @@ func (ws *Workspace) encodeRows(t *core.Table) (refs, guesses []byte) {
 type guesser struct {
 	ranking *ranking   // nil if the table exceeds maxRanked
 	ranked  pageRows   // top-ranked nodes in the slots of the current page, if ranking is set
-	cached  []core.Row // the same for all slots; may be nil
+	cached  []core.Row // top-ranked nodes of all slots, from Ranks; may be nil
 	rowLen  int        // number of nodes in each row
 	refBits int        // width of an explicit NodeRef
 	list    [2 * core.RowLen]core.NodeRef

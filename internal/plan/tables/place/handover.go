@@ -11,10 +11,10 @@ import (
 // rollout moves each key once. A slot's previous home also becomes its second home, and so keeps the
 // keys that a warming node does not admit yet.
 type Handover struct {
-	// Vacancies are those of earlier tables, and return only to their own nodes. A newcomer that took one
-	// would have no room for the slots of the next node to leave.
+	// Vacancies holds the slots of nodes that left in earlier tables. Only the node that left can get its vacancy back:
+	// a newcomer that took the vacancy would have no room for the slots of the next node to leave.
 	Vacancies []Vacancy
-	// Reserved lists nodes without slots that get some only by inheriting, in their order for that.
+	// Reserved lists nodes that have no slots, and get slots only by inheriting them. They inherit in this order.
 	Reserved []core.NodeID
 	// ReservesNew also reserves the nodes that join now.
 	ReservesNew bool
@@ -72,8 +72,8 @@ func Vacated(prev *core.Table, roster []core.RosterNode, earlier []Vacancy) (out
 	return slices.DeleteFunc(out, func(v Vacancy) bool { return len(v.slots) == 0 })
 }
 
-// handOver gives a node that returns its vacancy, and the slots of each node that leaves now to an open
-// node without slots. It marks the nodes that rebalance must leave as they are.
+// handOver gives each returning node its vacancy back, and passes the slots of each node that leaves now to an open
+// node without slots. It marks the nodes to which rebalance must give no further slots.
 func (d *draft) handOver(prev *core.Table, h *Handover) {
 	d.keepsSecond = true
 	refs := make(map[core.NodeID]core.NodeRef, len(d.nodes))

@@ -11,8 +11,8 @@
 // because each correction moves keys. A few slots therefore miss their top-ranked node, and a key's home
 // cannot be computed without the table.
 //
-// Tables with [core.ByNameHash] are the exception: they have no tolerance and no history (by_name.go). So are
-// those with [core.ShardHash] (shards.go).
+// Tables with [core.ByNameHash] (by_name.go) or [core.ShardHash] (shards.go) are the exception: they have no
+// tolerance and no history.
 package place
 
 import (
@@ -35,13 +35,14 @@ type Input struct {
 	Policy core.Policy
 	Nodes  []core.Node
 	Pins   []core.PinIntent
-	Shards []core.NodeID // sorted; required with core.ShardHash; see shards.go
+	Shards []core.NodeID // the nodes that get slots in a pool that keeps data, sorted; required with core.ShardHash (shards.go)
 
 	Handover  *Handover // may be nil; ignored in a pool with owners, whose groups move in steps
 	KeepSlots bool      // no slot moves unless a node's weight has changed
 	PeakNodes int       // the table has enough slots for at least this many nodes
 
-	// RemovedAt orders the removed nodes of the previous table. Those that it lacks are the oldest.
+	// RemovedAt holds the time at which each removed node of the previous table left. Nodes are forgotten in that
+	// order, and a node without an entry counts as the oldest.
 	RemovedAt map[core.NodeID]mono.Time
 }
 
@@ -92,7 +93,7 @@ type Workspace struct {
 // plus one, unless [Move] gave it more or a [Handover] is under way.
 //
 // A removed node stays in the roster without a weight, and has the same NodeRef if it returns. Beyond
-// [core.MinRemovedNodes], a new node takes the NodeRef of the one that was removed first. No other
+// [core.MinRemovedNodes], a new node takes the NodeRef of the node that was removed first. No other
 // node is renumbered, so forgetting a node moves no key.
 //
 // A first table examines every node in every slot. Since slots grow with nodes, the cost is
@@ -160,7 +161,7 @@ func (ws *Workspace) build(prev *core.Table, in *Input) (*core.Table, error) {
 	case !d.inherit(prev, changed):
 		d.buildFirst()
 	case len(changed) > 0, !in.KeepSlots && (in.Policy.Owner == core.Shared || reopens(prev, t)):
-		// Skipped in an exclusive pool whose nodes are unchanged, to preserve the effects of Move.
+		// A pool with owners skips this case while its nodes are unchanged, because a rebalance could undo the effects of Move.
 		if in.Handover != nil && in.Policy.Owner == core.Shared {
 			d.handOver(prev, in.Handover)
 		}
@@ -201,6 +202,7 @@ func check(in *Input) error {
 	return nil
 }
 
+// slotBits returns the smallest SlotBits that gives each node SlotsPerNode slots, within the limits of a table's size.
 func slotBits(nodes int) uint8 {
 	return uint8(min(max(bits.Len(uint(max(1, nodes)*SlotsPerNode-1)), core.MinSlotBits), core.MaxSlotBits))
 }

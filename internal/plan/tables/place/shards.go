@@ -12,7 +12,8 @@ import (
 // count, so the home depends only on the names of the shards. One more shard takes an equal part of the slots from each
 // of the others, and no other slot moves.
 //
-// Users' data lies where this function has sent it, so its result can never change. testdata/shards.txt pins it.
+// Users' data is stored on the shards that this placement has chosen, so the placement must never change.
+// testdata/shards.txt pins it.
 //
 // The rest of a row is never used. It is the ranking of all nodes, because the format of tables requires full rows.
 
@@ -41,8 +42,8 @@ func adaptToShards(in *Input) error {
 	return nil
 }
 
-// rankShards sets the rows of a sharded table. changed lists the nodes whose weight differs from that in prev, which
-// may be nil. prev only saves time.
+// rankShards sets the rows of a sharded table. changed lists the nodes whose weight has changed since prev.
+// prev may be nil: reusing its rows saves time, but does not affect the result.
 func (d *draft) rankShards(prev *core.Table, changed []core.NodeRef, shards []core.NodeID) {
 	if prev != nil && len(changed) == 0 && slices.Equal(prev.Shards(), shards) {
 		for slot := range d.rows {

@@ -160,6 +160,7 @@ func (c *comparison) count(t *tally, k core.KeyHash, n float64) {
 	c.countMove(t, k, from, to, n)
 }
 
+// countMove adds n keys to t that behave like k, and whose node is from before the change and to after it.
 func (c *comparison) countMove(t *tally, k core.KeyHash, from, to core.NodeRef, n float64) {
 	t.all += n
 	if to == c.node && (c.drainsInSteps() || c.drainsSessions()) {
@@ -183,7 +184,8 @@ func (c *comparison) countMove(t *tally, k core.KeyHash, from, to core.NodeRef, 
 	t.to[to] += n
 }
 
-// nodeOf is like firstHome, but prefers the node that the pool remembers.
+// nodeOf returns the node that serves a key: the node that the pool remembers for the key, if that node still holds its keys,
+// or else the first home. A key with an exception always gets its first home.
 func (c *comparison) nodeOf(p *core.PoolView, k core.KeyHash) core.NodeRef {
 	if c.Remembered != nil && p.Table.Exception(k) == nil {
 		id := c.Remembered(k)
@@ -195,8 +197,8 @@ func (c *comparison) nodeOf(p *core.PoolView, k core.KeyHash) core.NodeRef {
 	return firstHome(p, k)
 }
 
-// firstHome returns the node that receives a key's requests while no node is busy, or NoNode. In an
-// exclusive pool, an owner keeps its keys until all balancers agree that it is dead.
+// firstHome returns the node that receives a key's requests while no node is busy, or NoNode. In a
+// pool with owners, an unhealthy owner keeps its keys until it is dead, which needs the agreement of all balancers.
 func firstHome(p *core.PoolView, k core.KeyHash) core.NodeRef {
 	if p.Table.Sharded {
 		return p.Table.FirstHome(k)
@@ -215,8 +217,7 @@ func firstHome(p *core.PoolView, k core.KeyHash) core.NodeRef {
 	}
 }
 
-// unhealthy reports whether a node is unhealthy. A node that is relayed through a peer counts as
-// healthy.
+// unhealthy reports whether a node is dead, or is unhealthy on this balancer and not relayed through a peer.
 func unhealthy(p *core.PoolView, ref core.NodeRef) bool {
 	n := &p.Nodes[ref]
 	relayed := n.Via != nil && (n.EffectiveWeight > 0 || p.HasOwners())

@@ -66,7 +66,7 @@ func (c *comparison) describeSessionDrain() string {
 	return fmt.Sprintf("%s gets no new sessions. %s.", c.name(c.node), subject)
 }
 
-// countSessions is like subject, for a positive number of sessions.
+// countSessions returns the start of a sentence about n sessions, followed by the phrase one or many. n must be positive.
 func (c *comparison) countSessions(n float64, one, many string) string {
 	share := " (" + human.PercentNonzero(n/c.keys.all) + ") "
 	text := human.Plural(c.round(n), "session"+share+one, "sessions"+share+many)

@@ -24,7 +24,8 @@ const (
 	// hold is how long a node waits once it is ready. Kubernetes and scripts stop the next node within
 	// a second.
 	hold = 3 * time.Second
-	// maxGap is how long a newcomer stays one although another newcomer leaves.
+	// maxGap is how long after a join more nodes may be expected to join. When a newcomer leaves, only the nodes that
+	// joined after it, and within the last maxGap, remain newcomers.
 	maxGap = time.Minute
 	// window is how long a departure is remembered. It covers the restart of a slow server.
 	window = 10 * time.Minute
@@ -38,8 +39,8 @@ type State struct {
 	waiting   map[core.NodeID]mono.Time // open nodes without slots, with the time of their join
 	vacancies []vacancy                 // oldest first
 
-	newcomers map[core.NodeID]mono.Time // by time of their join
-	leavers   map[core.NodeID]mono.Time // by time of their departure
+	newcomers map[core.NodeID]mono.Time // nodes that have joined lately, with the time of their join
+	leavers   map[core.NodeID]mono.Time // nodes that have left lately, with the time of their departure
 	lastJoin  mono.Time
 	settled   map[core.NodeID]bool // newcomers that already have their sessions
 }
@@ -47,13 +48,14 @@ type State struct {
 type vacancy struct {
 	place.Vacancy
 	at   mono.Time
-	lent bool // other nodes hold its slots, and may be uneven until it ends
+	lent bool // other nodes hold the slots, and their shares may be uneven until the vacancy ends
 }
 
 // Gains lists the nodes that got their first slots in a table. The value is true for an heir.
 type Gains map[core.NodeID]bool
 
-// standing is a node's part in a table. owed is false if its weight is too small for a slot, or if only its name can earn it one.
+// standing is a node's state in a table. owed means that the node is entitled to at least one slot. It is false if the
+// node's weight is too small for a slot, or if the table places by name.
 type standing struct{ open, hasSlots, owed bool }
 
 func standings(t *core.Table) map[core.NodeID]standing {
@@ -119,7 +121,7 @@ func (s State) Next(t *core.Table, inUse bool, now mono.Time) (State, Gains) {
 	return next, gains
 }
 
-// findHeirs reports whether most slots of a vacancy have gone to nodes that had none, and marks those.
+// findHeirs reports whether most slots of a vacancy have gone to nodes that had no slots. If so, it marks those nodes as heirs.
 func (g Gains) findHeirs(t *core.Table, v *place.Vacancy) bool {
 	var heirs []core.NodeID
 	others := 0
@@ -142,7 +144,7 @@ func (g Gains) findHeirs(t *core.Table, v *place.Vacancy) bool {
 }
 
 // trackNewcomers adds the nodes that have joined or left. When a newcomer leaves, the next rollout has
-// begun, and the nodes of the last one are forgotten.
+// begun, and the nodes of the previous rollout are forgotten.
 func (s *State) trackNewcomers(last *State, was, is map[core.NodeID]standing, now mono.Time) {
 	s.newcomers = map[core.NodeID]mono.Time{}
 	s.leavers = map[core.NodeID]mono.Time{}
@@ -172,11 +174,12 @@ func (s *State) trackNewcomers(last *State, was, is map[core.NodeID]standing, no
 	}
 }
 
-// Settle returns the state in which a lone newcomer adopts no sessions if it already has half of its share, unless
-// a rollout seems to be under way. Those of a node that leaves would overfill it. Call it after Next.
+// Settle returns the state in which a lone newcomer adopts no sessions if it already has more than half of its share,
+// because the sessions of a departing node would overfill it. The state is unchanged while a rollout seems to be under way.
+// Call Settle after Next.
 //
 // count returns the sessions that each node has served lately. Only the time since the last join counts, because
-// a node that has restarted under its name has lost its earlier ones.
+// a node that has restarted under its name has lost its earlier sessions.
 func (s State) Settle(count func(within time.Duration) map[core.NodeID]int, now mono.Time) State {
 	if len(s.newcomers) == 0 || s.isUnderWay(now) {
 		return s
@@ -197,7 +200,7 @@ func (s State) Settle(count func(within time.Duration) map[core.NodeID]int, now 
 }
 
 // isUnderWay reports whether the joins so far look like a rollout, rather than like the restart or the addition of one
-// node. If that is unclear, they do: an uneven pool recovers, but a session that moves twice is lost twice.
+// node. An unclear case counts as a rollout: an uneven pool recovers, but a session that moves twice is lost twice.
 func (s *State) isUnderWay(now mono.Time) bool {
 	sinceJoin := now.Sub(s.lastJoin)
 	moreMayJoin := sinceJoin < maxGap
@@ -206,7 +209,7 @@ func (s *State) isUnderWay(now mono.Time) bool {
 }
 
 // IsNewcomer reports whether a node should get the sessions and conversations of nodes that leave.
-// None should while more than twice as many nodes have left as joined.
+// It is false for all nodes while more than twice as many have left as joined.
 func (s *State) IsNewcomer(id core.NodeID) bool {
 	_, ok := s.newcomers[id]
 	return ok && !s.settled[id] && len(s.leavers) <= 2*len(s.newcomers)
