@@ -17,7 +17,7 @@ const (
 	WhyPin            // a home set by a pin
 	WhyHot            // one of a hot key's homes
 	WhyMoved          // the home of a moved group
-	WhySuccessor      // the first live successor, because no home is live
+	WhySuccessor      // a successor, because no home takes the key; or a node that only a peer reaches
 	WhySpill          // a successor with room, because every home is at its limit
 	WhyLeast          // the least loaded node, because all are at their limit
 	WhyBalance        // the best of a few nodes, for a request without a key
@@ -44,7 +44,7 @@ type Attempt struct {
 	Try    uint8 // the number of earlier attempts
 	Fresh  bool  // dial anew; an earlier attempt's connection broke
 	Ended  bool
-	NewKiB uint16 // this attempt's part of Live.NewBytes
+	NewKiB uint16 // KiB of the request's body that are new to the node, and counted in Live.NewBytes
 	ID     NodeID
 	Addr   string
 	Key    KeyHash    // 0 if the request has no key
@@ -152,16 +152,16 @@ type Obstacle uint8
 
 const (
 	NoObstacle       Obstacle = iota
-	PoolEmpty                 // the pool has no node; a Generation may wait in the queue for one
-	PoolFull                  // every node is at its hard limit; wait in the queue
+	PoolEmpty                 // there is no node to try; in an outage, the request may wait in the queue for one
+	PoolFull                  // the nodes that the request may use are at their hard limit; wait in the queue
 	AllNodesTried             // every eligible node has been tried
-	OwnerUnreachable          // the key's owner is unreachable, and the pool is exclusive
+	OwnerUnreachable          // in a pool with owners, the key's owner is unreachable
 	// OwnerUndecided is like OwnerUnreachable, but the balancers are still agreeing on the owner's
-	// state, or this one awaits a majority. The caller should wait for at most Policy.HoldFor or
+	// state, or this balancer awaits a majority. The caller should wait for at most Policy.HoldFor or
 	// MajorityWait respectively, and try again. The wait for a silent node has its own limit.
 	OwnerUndecided
 	// KeyUnknown means that this balancer does not know a session. The caller should ask the
-	// others for it, clear Key.Recall and try again.
+	// other balancers for the session's node, clear Key.Recall and try again.
 	KeyUnknown
 	// NodeUnknown means that this balancer does not know a session's node. The caller should
 	// try again with later snapshots for a short time, and then clear Key.AwaitNode.

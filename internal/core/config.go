@@ -51,7 +51,7 @@ type Config struct {
 	Files []string `setting:"-"`
 	// FileSums holds the SHA-256 of each of Files as it was read. It is nil if they are unknown.
 	FileSums []Digest `setting:"-"`
-	// Texts holds each of Files as it was read, to stand in for a half-written file while another
+	// Texts holds each of Files as it was read, to stand in for a half-written file while another file
 	// changes. It is nil for flags, and if there is only one file.
 	Texts map[string][]byte `setting:"-"`
 }
@@ -133,17 +133,17 @@ type ListenerSettings struct {
 	DebugHeader bool      `setting:"debug_header"` // add Roost-Why and Roost-Node to responses
 	Compress    bool      `setting:"compress"`     // compress responses, unless their route overrides it
 	Trace       bool      `setting:"-"`            // tracing is enabled in Config.Tracing
-	TraceSample float64   `setting:"-"`            // copy of Config.Tracing.Sample
-	Variables   Variables `setting:"-"`            // copy of Config.Variables
+	TraceSample float64   `setting:"-"`            // fraction of untraced requests that start a trace; copy of Config.Tracing.Sample
+	Variables   Variables `setting:"-"`            // environment variables that the configuration uses; copy of Config.Variables
 
 	Headers   HeaderRules `setting:""`                   // also applied to the balancer's own responses
 	ErrorPage string      `setting:"error_page,content"` // HTML that browsers get with the balancer's own errors; "" for plain text
 
-	// These are derived from other settings, so that requests pay only for features that are in use.
+	// These fields are derived from other settings, so that requests pay only for features that are in use.
 	Logged     bool     `setting:"-"` // the access log is on
 	RequestIDs bool     `setting:"-"` // a header rule or the error page uses the request ID
 	Restricted bool     `setting:"-"` // some route has a restriction
-	ShowKeys   ShowKeys `setting:"-"` // copy of Config.Admin.ShowKeys, for the access log
+	ShowKeys   ShowKeys `setting:"-"` // which keys the access log shows verbatim; copy of Config.Admin.ShowKeys
 }
 
 // Forwarding selects which forwarding headers are written.
@@ -260,7 +260,7 @@ type Pool struct {
 	Announced bool `setting:"-"`
 
 	// SlowStartWritten is set if Health.SlowStart is not a default, and so applies to every node that
-	// starts. Releases do not tell the two apart, so it is not in the digest.
+	// starts. Earlier releases do not distinguish a written value from a default, so this field is not in the digest.
 	SlowStartWritten bool `setting:"-"`
 
 	// GuessedCache is set if the pool keeps a cache only by default, and has a key that often names a user or a tenant.
@@ -284,7 +284,7 @@ type Pool struct {
 
 	RoutedPorts []string `setting:"-"` // ports that routes use, with "" for the nodes' main address
 
-	BeforeImplied *PoolBasis `setting:"-"` // nil if the key implies nothing
+	BeforeImplied *PoolBasis `setting:"-"` // the settings before the key implied what the pool keeps; nil if it implies nothing
 }
 
 // NodeProtocol is the protocol used for connections to nodes.
@@ -374,14 +374,14 @@ type PoolSettings struct {
 	Remember time.Duration `setting:"remember"`
 }
 
-// Concurrency is the number of requests that a node of weight 1 serves at once without slowing down. It is 0 if that
-// is not stated, or AutoConcurrency.
+// Concurrency is the number of requests that a node of weight 1 serves at once without slowing down. The value 0 means
+// that the number is not stated, and AutoConcurrency that it is assumed.
 type Concurrency int32
 
 const (
-	// AutoConcurrency assumes assumedConcurrency, except for a key whose homes report waits or refuse requests.
+	// AutoConcurrency assumes assumedConcurrency, except for a key whose homes report waits or reject requests.
 	AutoConcurrency Concurrency = -1
-	// assumedConcurrency suits small function servers. A node that is smaller shows that by its waits.
+	// assumedConcurrency suits small function servers. A smaller node reports waits, which suspend the assumption.
 	assumedConcurrency = 8
 )
 
@@ -393,7 +393,7 @@ func (c Concurrency) Requests() int32 {
 	return int32(c)
 }
 
-// String returns the value of the setting, unless that is off.
+// String returns the value of the setting. For 0, which is written as off, it returns "0".
 func (c Concurrency) String() string {
 	if c == AutoConcurrency {
 		return "auto"

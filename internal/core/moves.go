@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// MoveSettings configures how groups change nodes in an exclusive pool. A group is all long
+// MoveSettings configures how groups change nodes in a pool with owners. A group is all long
 // connections of one key: raw and upgraded connections, event streams and gRPC streams.
 type MoveSettings struct {
 	// Rate is the number of connections per second that may move to one node, summed over all

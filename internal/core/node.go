@@ -136,14 +136,14 @@ const (
 	Checking Health = iota // not checked yet; treated as healthy, so startup need not wait for a check
 	Healthy
 	Degraded  // gets half its weight
-	Unhealthy // gets no traffic unless no node is healthy
+	Unhealthy // gets no new keys, except as a last resort
 )
 
 func (h Health) String() string {
 	return [...]string{"checking", "healthy", "degraded", "unhealthy"}[h]
 }
 
-// Verdict returns the older name of the state, which JSON and logs still have beside the new one.
+// Verdict returns the older name of the state, which JSON and logs give beside the name that String returns.
 func (h Health) Verdict() string { return [...]string{"unproven", "well", "ailing", "dead"}[h] }
 
 // HealthOf converts a result of Health.Verdict to the corresponding result of Health.String. Other
@@ -241,7 +241,7 @@ func MainPort(ports map[string]uint16, probed string) uint16 {
 
 // NodePorts holds a node's addresses other than its main one. It is immutable.
 type NodePorts struct {
-	Public string            // as Node.Public
+	Public string            // host for redirected clients; "" for the host of the node's address
 	Addrs  map[string]string // host:port by port name
 }
 
@@ -301,7 +301,7 @@ type Target struct {
 	Addr     string
 	Settings HealthSettings
 	// StartedAt is when the node was added or undrained, or 0 if that was before the balancer started.
-	// A new value cancels a check that is under way, and begins another at once.
+	// A new value cancels a check that is under way, and begins a new check at once.
 	StartedAt mono.Time
 	// OtherAddrs are the further ports of an owner with several. They are tried if Addr refuses connections.
 	OtherAddrs []string
@@ -321,5 +321,5 @@ type ProbeResult struct {
 	Memory          float64 // fraction in use, as reported in the response; 0 if not reported
 
 	NotListening  bool // the connection has failed because nothing listens at Addr
-	OtherPortOpen bool // Addr has refused the connection, but one of Target.OtherAddrs has not
+	OtherPortOpen bool // Addr has refused the connection, but an address in Target.OtherAddrs has not
 }

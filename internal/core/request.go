@@ -66,14 +66,14 @@ type Key struct {
 	Hash  KeyHash // computed with the table's Hash; 0 until then
 	Bytes []byte
 	Size  uint32 // length of the request's body, up to 4 GiB; 0 if it is unknown
-	Stays bool   // see PoolSettings.KeepsClients
-	Loose bool   // see Route.AnyInstance
+	Stays bool   // the key is the client's address, and keeps its node whatever the load; see PoolSettings.KeepsClients
+	Loose bool   // the key is the path only by default, so any instance of a local service will do; see Route.AnyInstance
 
 	// These fields apply in a pool that keeps sessions.
 	Cookie    bool // Bytes is the value of a cookie, which may name a node
-	MayBeNew  bool // the client may have chosen the key, and it is recalled if it is unknown
-	Recall    bool // another balancer may have just learned the key; see KeyUnknown
-	AwaitNode bool // another balancer may have a newer table; see NodeUnknown
+	MayBeNew  bool // the client may have chosen the key, so an unknown key may begin a session
+	Recall    bool // ask the other balancers about an unknown key, which they may have just learned; see KeyUnknown
+	AwaitNode bool // wait for an unknown node, which another balancer may have in a newer table; see NodeUnknown
 
 	CookieAge int32 // seconds since Roost issued the cookie; see sticky.SetAge
 }
@@ -127,7 +127,7 @@ type Record struct {
 	TraceID    TraceID
 	RequestID  RequestID
 	UserAgent  string // set only if the access log is on
-	Referer    string // likewise
+	Referer    string // set only if the access log is on
 }
 
 // GaveUp states where a request was when its client stopped waiting for the response head.
@@ -222,7 +222,7 @@ type Trace struct {
 	Flags    byte       // trace flags of traceparent
 	GRPC     GRPCStatus // set if Roost itself ended a gRPC response; otherwise the last attempt has the status
 	Key      KeyHash
-	Attempts [MaxTries]AttemptSpan // the first Record.Tries are valid; of more attempts, the last replaces the others
+	Attempts [MaxTries]AttemptSpan // the first Record.Tries are valid; each attempt beyond MaxTries overwrites the last element
 }
 
 // AttemptSpan is one attempt of a sampled exchange.

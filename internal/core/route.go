@@ -29,7 +29,7 @@ type Route struct {
 
 	Compress Override `setting:"compress,words=as the listener|true|false"`
 
-	// These follow small fields, so that the struct fits into 512 bytes.
+	// These flags follow small fields, so that the struct fits into 512 bytes.
 	DefaultKey    bool `setting:"-"` // the route is for an announced service that specifies no key
 	AnyInstance   bool `setting:"-"` // the key is the path only by default, and the pool follows the load
 	NamesListener bool `setting:"-"` // the route takes precedence over its listeners' redirect to HTTPS
@@ -39,11 +39,12 @@ type Route struct {
 	// A response that issues such a key binds it to the node.
 	Learns []KeyProgram `setting:"-"`
 
-	// BeforeImplied holds the default Keys, if the pool's other routes have replaced them. See PoolBasis.
+	// BeforeImplied holds the default Keys, if the route has inherited its key from the pool's other routes instead. The
+	// cluster digest covers the default, so that it matches the digest of earlier releases; see PoolBasis.
 	BeforeImplied []KeyProgram `setting:"-"`
 
 	// Reserved holds the request fields that routes of the pool copy from an authentication service, or
-	// set to the user's name. This route removes the client's own from its requests.
+	// set to the user's name. This route removes those fields if a client sends them.
 	Reserved []string `setting:"-"`
 }
 
@@ -251,8 +252,8 @@ const MaxKey = 4096
 // has to wait for and buffer these bytes.
 const MaxFirst = 4096
 
-// MaxMessage is the equivalent of MaxFirst for an MQTT CONNECT, or a JSON message in a WebSocket or
-// a raw connection. The message may be longer if its key lies within this many bytes.
+// MaxMessage is the maximum number of bytes that are searched for a key in an MQTT CONNECT, or in a JSON message in
+// a WebSocket or a raw connection. The message may be longer if its key lies within this many bytes.
 const MaxMessage = 64 << 10
 
 // KeyProgram builds a key by concatenating the values of its parts. It yields no key if any part
@@ -293,7 +294,7 @@ const (
 	FromField    // Index is the slot in Request.Fields
 	FromCookie   // Index is the slot of "cookie", and Name is the cookie
 	FromJWT      // Name is the claim, and Token locates the token
-	FromClientIP // Request.Client, without zone
+	FromClientIP // the client's address in Request.Client, without zone
 	FromSNI      // lower case
 	FromCert     // Name selects one of the names in Request.Cert
 	FromBytes    // Request.First from Index to End or, if End is 0, up to the delimiter Name
@@ -303,14 +304,14 @@ const (
 
 	// Only templates use these sources.
 	FromScheme    // http or https, as the client used it
-	FromRequestID // Record.RequestID
+	FromRequestID // the request's ID, as in Record.RequestID
 	FromRest      // the end of the raw path, which the pattern's last segment matched
 	FromRawQuery  // the whole query, preceded by Name; nothing if there is no query
 
 	// Only keys use this source.
 	FromConversation // a hash of the first user message in a request to a language model
 
-	FromUser // Request.User
+	FromUser // the name that basic auth has verified
 	FromURL  // the path and the query, as the client sent them
 )
 

@@ -65,6 +65,8 @@ func kindOf(s *PoolSettings, policy *Policy) PoolKind {
 	return CachePool
 }
 
+// usesOf derives what a node may be used for from the table, the node's view and the agreed dead nodes. p.ActiveNodes
+// must be up to date.
 func (p *PoolView) usesOf(ref NodeRef) (u NodeUses) {
 	n := &p.Nodes[ref]
 	planned := &p.Table.Roster[ref]
@@ -92,13 +94,13 @@ func (p *PoolView) usesOf(ref NodeRef) (u NodeUses) {
 	return u
 }
 
-// InBackoff reports whether this balancer avoids the node after a failed connect. That does not apply to a
-// path through a peer.
+// InBackoff reports whether this balancer avoids the node after a failed connect. A node that is reached
+// through a peer is never in backoff.
 func (n *NodeView) InBackoff(now mono.Time) bool {
 	return n.Via == nil && n.Live.BackoffUntil.Load() > now
 }
 
-// Pauses reports whether requests that may use any node should avoid this one for a moment, because it is in
+// Pauses reports whether requests that may use any node should avoid n for a moment, because n is in
 // backoff, or is paced and has just had a request.
 func (n *NodeView) Pauses(now mono.Time) bool {
 	return n.InBackoff(now) || (n.Paced && n.Live.PacedUntil.Load() > now)

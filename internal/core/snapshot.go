@@ -142,7 +142,7 @@ type PoolView struct {
 
 	// Seal computes these fields.
 	Kind            PoolKind
-	AwaitsVerdict   bool   // a node is InGrace, and another could take over from it
+	AwaitsVerdict   bool   // a node is InGrace, and another node could take over its sessions or rooms
 	ActiveNodes     int    // number of nodes with an effective weight
 	EffectiveWeight uint64 // sum over the nodes, in thousandths
 }
@@ -177,7 +177,7 @@ type NodeView struct {
 	Newcomer        bool // has joined in the current rollout, and adopts the sessions and conversations of nodes that leave
 	InGrace         bool // unhealthy, but its sessions or rooms should still try it
 	Paced           bool // may still fail everything, and so pauses after each request; see Live.PacedUntil
-	StaysDown       bool // has lost its keys, and is the worst choice even while no node is healthy
+	StaysDown       bool // silent, or with owners dead and still down; the worst choice even while no node is healthy
 	Avoids          AvoidedKeys
 	Dismissed       *KeyList // sessions that leave, because they have long had only errors here
 	Live            *Live
@@ -207,7 +207,7 @@ type Live struct {
 	// WebSockets do not raise the load limit.
 	Conns atomic.Int64
 	// BackoffUntil is the time until which this balancer sends the node nothing
-	// new. In an exclusive pool, requests for the node's keys wait.
+	// new. In a pool with owners, requests for the node's keys wait.
 	BackoffUntil mono.Atomic
 	// Load packs the node's last load report: the pressure in units of 1/65535 (upper 16 bits) and
 	// the time in milliseconds (lower 48 bits). It is zero if there has been no report. Report
@@ -235,13 +235,14 @@ type Live struct {
 	// request of one of its conversations had waited, in nanoseconds.
 	Waiting  atomic.Int64
 	LastWait atomic.Int64
-	// Refusals packs the time of the node's last refusal and the weight of its refusals since it last
-	// accepted a request. Package pick reads and writes it.
+	// Refusals packs the time at which the node last rejected a request, as with a 429, and the weight of its
+	// rejections since it last accepted a request. Refused connections do not count. Package pick reads and writes the field.
 	Refusals atomic.Uint64
 	// MoveUpTo is positive while the node should give up one remembered key whose body has at most that
-	// many bytes. Package loads sets it. A larger request raises it, and one that moves negates it.
+	// many bytes. Package loads sets this bound. A larger request raises the bound, and the key that moves negates it.
 	MoveUpTo atomic.Int64
-	// NewKeys has the period of the node's last new key, and their number in the lower half; see PoolView.NewKeys.
+	// NewKeys counts the keys that have recently chosen the node by its load. The lower half is the count, and the upper
+	// half is the period of the last such key, from which PoolView.NewKeys fades the count.
 	NewKeys atomic.Uint64
 	// Adopted counts the keys that have come from nodes that left; see NodeView.Newcomer.
 	Adopted atomic.Uint64
@@ -280,7 +281,7 @@ type Live struct {
 	// failure is counted, and package control takes it.
 	DialError atomic.Pointer[DialError]
 
-	Local atomic.Pointer[LocalNode] // as Node.Local
+	Local atomic.Pointer[LocalNode] // state of the local service; nil for other nodes
 
 	Samples Samples
 
@@ -338,7 +339,7 @@ func (l *KeyList) Has(k KeyHash) bool {
 	return l != nil && keyload.Tag(k) != 0 && slices.Contains(l[:], keyload.Tag(k))
 }
 
-// With returns a list that has the key. A full list loses its oldest one.
+// With returns a list that has the key. A full list loses its oldest key.
 func (l *KeyList) With(key keyload.Tag) *KeyList {
 	if l.Has(KeyHash(key)) {
 		return l
@@ -407,11 +408,11 @@ type PoolLive struct {
 	Used atomic.Pointer[KeyRangeSet]
 	// Transfer is set while groups are changing their owners.
 	Transfer atomic.Pointer[Transfer]
-	// Choices holds the node of each key. It is nil without PoolSettings.Remember.
+	// Choices is the table of package keymemory, which holds the node of each key. It is nil without PoolSettings.Remember.
 	Choices atomic.Pointer[keytable.Table]
 	// DuplicateAt is the last time at which a node issued a key of another node.
 	DuplicateAt mono.Atomic
-	// NextSampleAt paces the samples of requests without a key; see KeylessSample.
+	// NextSampleAt is the earliest time at which another request without a key is reported as a KeylessSample.
 	NextSampleAt mono.Atomic
 	// LackedChoices is set if the pool has run without Choices, so that keys went by the table unrecorded.
 	LackedChoices atomic.Bool

@@ -8,8 +8,8 @@ import (
 )
 
 type (
-	// NodeRef is an index into Table.Roster. A node keeps it while it has a weight. Some time after
-	// its removal, a new node may get it; see MinRemovedNodes.
+	// NodeRef is an index into Table.Roster. A node keeps its index while the node has a weight. Some time after
+	// the node's removal, a new node may get the same index; see MinRemovedNodes.
 	NodeRef uint16
 
 	ListenerID uint16 // index into Snapshot.Listeners
@@ -23,7 +23,7 @@ const NoNode NodeRef = 0xFFFF
 const MaxNodes = 0xFFFF
 
 // MinRemovedNodes is the number of removed nodes that a roster holds before new nodes replace them.
-// A larger pool holds as many as it has nodes.
+// The roster of a larger pool holds as many removed nodes as the pool has nodes.
 const MinRemovedNodes = 256
 
 // Ownership determines how a key is routed when its home is full or unreachable.
@@ -160,15 +160,15 @@ type Table struct {
 	// the struct in a smaller size class.
 	Ring *[]NodeRef
 
-	// These fields replace Pages; see SetRows.
+	// These fields hold the rows in a packed form, which SetRows stores in place of Pages.
 	rows      []Row
 	rowIndex  []uint64 // for each slot, an index into rows
 	indexBits uint32   // width of an index: 1, 2, 4 or 8, so that none spans two words
 	indexMask uint64
 }
 
-// ByNameHash returns the hash of the tables whose orders are a function of the nodes' names and weights alone. It is
-// the same in every cluster, and it marks such a table, because the format of tables has no other field for that.
+// ByNameHash returns the hash of the tables whose orders are a function of the nodes' names and weights alone. The hash is
+// the same in every cluster. It also marks such a table, because the format of tables has no field for the kind of placement.
 func ByNameHash() Hash {
 	return Hash{Algo: SipHash13, Key: [16]byte([]byte("roost by name v1"))}
 }
@@ -414,8 +414,8 @@ func (w *Walk) turn(start int) NodeRef {
 }
 
 // Homes appends a key's homes to dst in order of preference, given the agreed dead nodes. It omits
-// dead, closed and removed homes and appends the first live successors instead, so that the key has
-// as many homes as its policy or exception requires while enough nodes are live.
+// dead, closed and removed homes and appends the first successors that are open and not dead instead, so that the key has
+// as many homes as its policy or exception requires while there are enough such nodes.
 //
 // The same table and dead nodes give the same homes on every balancer. A node's death affects only
 // the keys that had it as a home.
@@ -504,7 +504,8 @@ type Intent struct {
 	Nodes  []Node      `json:"Nodes" setting:"-"`
 	Pins   []PinIntent `json:"Pins" setting:"-"`
 	Policy Policy      `json:"Policy" setting:""`
-	// ByName selects the ByNameHash. It is not in Policy, whose encoding cannot change.
+	// ByName places keys by the nodes' names and weights alone, with the ByNameHash. The field is not in Policy, whose
+	// encoding cannot change.
 	ByName bool `json:"ByName,omitempty" setting:"placement,words=balanced|by_name"`
 	// Shards is set in a pool that keeps data. It holds the sorted names over which keys are hashed, whether or not
 	// such nodes are listed.

@@ -11,7 +11,7 @@ import (
 // allocates the entries. The zero value remembers nothing.
 type Durations struct {
 	// The lowest bits of an entry have the binary logarithm of a number of samples, rounded up, and
-	// the others are those of the tag.
+	// the other bits are those of the key's tag.
 	entries atomic.Pointer[[]atomic.Uint32]
 	longest atomic.Uint32 // the greatest logarithm
 }
@@ -37,7 +37,7 @@ func (d *Durations) find(tag Tag) (entry *atomic.Uint32, log uint32) {
 	return entry, 0
 }
 
-// Add records the time that a good response took. A quick one removes the key: the slow ones before it
+// Add records the time that a good response took. A quick response removes the key: the slow responses before it
 // have probably waited for a cold node.
 func (d *Durations) Add(tag Tag, took time.Duration) {
 	log := uint32(min(bits.Len64(uint64(max(took, 0)/SampleEvery)), 20))
@@ -62,7 +62,7 @@ func (d *Durations) patience(tag Tag) int {
 	return perSecond + 2<<log
 }
 
-// ShareWith makes to read the entries of d.
+// ShareWith shares the entries of d with another Durations, without copying them.
 func (d *Durations) ShareWith(to *Durations) { to.entries.Store(d.entries.Load()) }
 
 // grow makes room for a number of keys, which must be a power of two.
@@ -73,7 +73,7 @@ func (d *Durations) grow(keys int) {
 	}
 	entries := make([]atomic.Uint32, keys)
 	for i := 0; old != nil && i < keys; i++ {
-		entries[i].Store((*old)[i%len(*old)].Load()) // a key's new set is one of the copies of its old one
+		entries[i].Store((*old)[i%len(*old)].Load()) // a key's new set is one of the copies of its old set
 	}
 	d.entries.Store(&entries)
 }

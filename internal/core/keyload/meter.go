@@ -31,8 +31,8 @@ const (
 	holdFactor = 60
 	maxHold    = 240 * perSecond
 
-	maxRecovery = 3 * perSecond  // see Recovering
-	startTime   = 10 * perSecond // covers the download of an image or a slow page; see Presumed
+	maxRecovery = 3 * perSecond  // the longest time for which a key's standing is Recovering
+	startTime   = 10 * perSecond // a key's least wait before it is Presumed; covers the download of an image or a slow page
 )
 
 const (
@@ -77,8 +77,8 @@ type history struct {
 	mean   float32 // mean requests in flight
 	hold   int16   // samples for which the key still counts as concurrent
 	waited uint16  // samples with a request in flight since the last good response
-	earned float32 // mean at that response
-	proven bool    // the key has had one
+	earned float32 // mean at the last good response
+	proven bool    // the key has had a good response
 }
 
 // Sample updates the recent load and the number of homes of each key.
@@ -178,7 +178,7 @@ func (m *Meter) sample(counters []Counter, histories []history, load Pool) (used
 	return used
 }
 
-// homes returns the value for [Load.Homes].
+// homes returns the number of homes that the key needs for its mean load, or 0 if it no longer counts as concurrent.
 func (h *history) homes(load Pool) int {
 	if h.hold <= 0 {
 		return 0
@@ -187,7 +187,7 @@ func (h *history) homes(load Pool) int {
 		return 1
 	}
 	byShare := 1 + HomesPerNode*float64(h.mean)/load.Own
-	// In a lightly loaded pool, that share is a fraction of a request. So limit a key to one home
+	// In a lightly loaded pool, the load of one such home is a fraction of a request. So limit a key to one home
 	// for each of its requests at peak.
 	all := float64(h.mean) * float64(load.Balancers)
 	peak := all + 4*math.Sqrt(all)

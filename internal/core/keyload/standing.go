@@ -10,10 +10,10 @@ const (
 	Unproven Standing = iota // no response yet; [Durations] may know the key from earlier requests
 	Answered                 // a good response since the last sample
 	Expected                 // the key has waited no longer than is usual for it
-	Presumed                 // it has had no response for longer than a start takes, but other keys take as long
-	Overdue                  // it has waited longer, or has never had a good response
+	Presumed                 // the key has had no response for longer than a start takes, but other keys take as long
+	Overdue                  // the key has waited longer than is usual for it, or has never had a good response
 	Failing                  // a request has failed, and no response was expected
-	// Recovering follows those two after a good response, for a third of the time that the key has waited.
+	// Recovering follows Overdue or Failing after a good response, for a third of the time that the key has waited.
 	// The requests that have piled up can then end before they count as load.
 	Recovering
 )

@@ -89,7 +89,7 @@ func (m Memory) TakeUnsent(now mono.Time) Batch {
 	return Batch{Pool: m.pool, entries: m.table.TakeUnsent(now)}
 }
 
-// TakeUnsaved is like TakeUnsent, and independent of it.
+// TakeUnsaved returns the choices that have changed since its own last call. Calls of TakeUnsent do not affect it.
 func (m Memory) TakeUnsaved(now mono.Time) Batch {
 	return Batch{Pool: m.pool, entries: m.table.TakeUnsaved(now)}
 }
@@ -99,5 +99,5 @@ func (m Memory) Merge(b Batch, delay time.Duration, now mono.Time) {
 	m.table.Merge(b.entries, delay, false, m.life, now)
 }
 
-// Adopt is like Merge, for choices that the other balancers have yet to get from this one.
+// Adopt is like Merge, for choices that the other balancers have yet to get from this balancer.
 func (m Memory) Adopt(b Batch, now mono.Time) { m.table.Merge(b.entries, 0, true, m.life, now) }

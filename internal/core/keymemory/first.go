@@ -7,7 +7,7 @@ import (
 )
 
 // A balancer asks its peers about an unknown session before it chooses a node. It chooses by load only
-// if all have responded, and none has asked about the same key. Any later question finds the choice.
+// if all peers have responded, and no peer has asked about the same key. A peer that asks later gets the choice.
 // If two balancers ask each other, both go by the table, as releases up to 0.5.0 always do.
 
 // PlacesByLoad reports whether an unknown session, whose choice is c, may take the least loaded node.
@@ -34,14 +34,14 @@ func (m Memory) Propose(k core.KeyHash, ref core.NodeRef) core.NodeRef {
 }
 
 // Reveal is like Select, for the question of another balancer or process that has requests with the
-// keys. Those that are unknown here will go by the table.
+// keys. Keys that are unknown here will go by the table.
 func (m Memory) Reveal(keys []core.KeyHash, now mono.Time) Batch {
 	for _, k := range keys {
 		if m.Get(k, now).Found {
 			continue
 		}
 		if ref := m.Propose(k, core.NoNode); ref != core.NoNode {
-			m.Put(k, ref, 0, now) // the thread that has proposed it is about to do the same
+			m.Put(k, ref, 0, now) // the thread that has proposed the node is about to do the same
 		}
 	}
 	return m.Select(keys, now)

@@ -82,14 +82,15 @@ func (m Memory) CopyKey(to *core.PoolLive, k core.KeyHash) {
 // SetByTable sets whether new keys go to their home in the table instead of the least busy node.
 func (m Memory) SetByTable(on bool) { m.table.ByTable.Store(on) }
 
-// ByTable returns the value that SetByTable has set.
+// ByTable reports whether new keys go to their home in the table instead of the least busy node, because another
+// balancer may have made choices that this balancer lacks.
 func (m Memory) ByTable() bool { return m.table.ByTable.Load() }
 
 // Choice describes what a Memory holds about a key.
 type Choice struct {
 	Node  core.NodeRef  // NoNode if the key is unknown, or if its node has left the table
 	Age   time.Duration // since the key's last request; valid if Found is set
-	Size  int64         // of that request's body, rounded down to KiB
+	Size  int64         // of the last request's body, rounded down to KiB
 	Found bool
 	// Free is set if the key is certainly new, and the memory has room for it. Any node may then be
 	// chosen. Other keys without a node must go by the table, as they do on all balancers.
@@ -162,7 +163,7 @@ func (m Memory) Offer(k core.KeyHash, ref core.NodeRef, now mono.Time) {
 }
 
 // Replaced records that a client has received a new key in place of k. The key keeps its node, but a
-// full memory evicts it first. A later Put or Learn of k undoes that.
+// full memory evicts it first. A later Put or Learn of k removes this mark.
 func (m Memory) Replaced(k core.KeyHash, now mono.Time) { m.table.Replaced(uint64(k), m.life, now) }
 
 func (m Memory) node(ref core.NodeRef) keytable.Node {

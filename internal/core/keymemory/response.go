@@ -13,8 +13,8 @@ import (
 const (
 	// perPage is about the most entries in a response, so that a fetch delays no recall for long.
 	perPage = 1 << 14
-	// maxUnpaged is the same for releases up to 0.4.0, whose tables have little room for more. That
-	// release recalls the other sessions as they are used.
+	// maxUnpaged is about the most entries in a response to releases up to 0.4.0, which fetch no pages, and whose tables
+	// have little room for more. Release 0.4.0 recalls the other sessions as they are used.
 	maxUnpaged = 1 << 18
 	// maxBacklog is the number of updates, of all pools, that can be resent. Their keys take at most 2 MiB.
 	maxBacklog = 4096
@@ -90,7 +90,8 @@ func (s *Sharer) Answer(r Request, now mono.Time) (Response, error) {
 	return response, nil
 }
 
-// sentKeys returns the keys of some updates. ok is false if seqs is empty, or the backlog lacks one.
+// sentKeys returns the keys of the updates with the numbers seqs. ok is false if seqs is empty, or the backlog lacks one
+// of these updates.
 func (s *Sharer) sentKeys(pool core.PoolID, seqs []uint64) (keys []core.KeyHash, ok bool) {
 	for _, u := range s.backlog {
 		if len(seqs) > 0 && u.seq == seqs[0] && u.pool == pool {

@@ -10,9 +10,9 @@ import (
 	"roost/internal/core/mono"
 )
 
-// Balancers send their new choices to each other in numbered updates, which may be lost. Each also
+// Balancers send their new choices to each other in numbered updates, which may be lost. Each balancer also
 // announces the number of its last update, by a reliable path. A balancer requests the updates that it
-// has missed. If it has just met the peer, or the peer no longer has them, it fetches choices by their
+// has missed. If it has just met the peer, or the peer no longer has those updates, it fetches choices by their
 // age, in pages.
 
 const (
@@ -97,7 +97,7 @@ type link struct {
 	table *keytable.Table // the table that has received the choices
 
 	fetched    bool            // a fetch has reached its last page
-	have       uint64          // all updates up to this one are merged
+	have       uint64          // all updates up to this number are merged
 	newest     uint64          // the last update known to exist
 	ahead      map[uint64]bool // updates after have that are merged; at most maxBacklog
 	completeAt mono.Time       // when have last equaled newest

@@ -4,8 +4,9 @@ import (
 	"roost/internal/core"
 )
 
-// chooseAdopter chooses for a session or conversation whose node was drained or removed. An old node may be the next to
-// leave, so it takes the newcomer that has adopted the fewest. from is NoNode if the table no longer has the node.
+// chooseAdopter chooses for a session or conversation whose node, from, was drained or removed. An old node may be the next
+// to leave, so the key takes the newcomer that has adopted the fewest keys for its weight. from is NoNode if the table
+// no longer has the node.
 func (s *search) chooseAdopter(from core.NodeRef) (_ choice, ok bool) {
 	if from != core.NoNode && s.node(from).Listed && !s.node(from).Draining {
 		return choice{}, false // the node has failed, which is no sign of a rollout

@@ -5,8 +5,8 @@ import (
 	"roost/internal/core/mono"
 )
 
-// NextOfAll returns the first node from the position from on that gets a request for all nodes, or
-// NoNode. Draining and unhealthy nodes get it too, because they may serve from their caches again.
+// NextOfAll returns the first node, at position from or later, that gets a request for all nodes, or
+// NoNode. Draining and unhealthy nodes get such a request too, because they may serve from their caches again.
 func NextOfAll(p *core.PoolView, from core.NodeRef) core.NodeRef {
 	for ref := from; int(ref) < len(p.Nodes); ref++ {
 		if p.Nodes[ref].Listed {
@@ -25,7 +25,7 @@ func BeginAt(p *core.PoolView, ref core.NodeRef, r *Request) (a core.Attempt) {
 }
 
 // FinishAt is like Finish, for an attempt of BeginAt. It reports whether the node should be tried
-// again, because it had closed an idle connection. mayRepeat is false if that must not happen.
+// again, because it had closed an idle connection. mayRepeat is false if the request must not be repeated.
 func FinishAt(p *core.PoolView, a *core.Attempt, o *core.Outcome, mayRepeat bool, r *Request, now mono.Time) bool {
 	countOutcome(p, a, o, now)
 	Release(a)

@@ -14,15 +14,15 @@ type Request struct {
 	// The caller sets these fields.
 	QueuedAt       mono.Time // when the request began to wait in the queue, or 0
 	Kind           core.RequestKind
-	PeerDialFailed bool // an attempt has ended with a core.PeerDialError
+	PeerDialFailed bool // a node has refused the relaying peer of an attempt, or was down; see core.PeerDialError
 
 	// Awaited is the node for which the request must wait, after PoolFull. It is NoNode if any will do.
 	Awaited core.NodeRef
 
 	session     bool
 	own         ownNode
-	binds       bool // the key moves to the node of the last attempt if that accepts the request
-	onlySilence bool // attempts have failed, but all without any sign from a node
+	binds       bool // the key moves to the node of the last attempt if that node accepts the request
+	onlySilence bool // attempts have failed, but all of them at silent nodes
 }
 
 // InSession reports whether the last attempt belongs to a session, which another node does not have.
@@ -30,7 +30,7 @@ func (r *Request) InSession() bool { return r.session }
 
 // Begin chooses a node for an attempt, increments the in-flight counts of the node and the pool,
 // and adds the node to the history of r. k is the request's key, or nil; its Hash is computed if it is 0.
-// rnd is any random number. A refusal leaves the counts unchanged, and the caller may try again.
+// rnd is any random number. If Begin returns an obstacle, the counts are unchanged, and the caller may try again.
 //
 // The hard limit is exact. The other limits only balance the load, so concurrent calls may exceed
 // them by one request each. Exactness would cost a compare-and-swap loop on the hottest cache lines.
@@ -82,7 +82,7 @@ func Begin(p *core.PoolView, k *core.Key, r *Request, rnd uint64, now mono.Time)
 func (s *search) keyStays() bool { return s.key.Stays || s.pool.KeepsSessions() }
 
 // countRequest adds the request to the loads of its pool and its key, and stores both in s. All cores contend for
-// the pool's cache line, so it is accessed only once: a refusal undoes the increment.
+// the pool's cache line, so that line is accessed only once: Begin undoes the increment if it finds no node.
 func (s *search) countRequest(a *core.Attempt) {
 	p := s.pool
 	s.total = poolLoad{p.Live.InFlight.Add(1), p.Live.PeerInFlight.Load()}
@@ -101,10 +101,10 @@ func (s *search) countRequest(a *core.Attempt) {
 	}
 }
 
-// pace is the pause after each request to a paced node. Its responses are judged no more often.
+// pace is the pause after each request to a paced node. The control plane judges the node's responses no more often than this.
 const pace = keyload.SampleEvery
 
-// countAtNode updates the counters of the chosen node by which later keys are placed, and the node is judged.
+// countAtNode updates the chosen node's counters that are used to place later keys and to judge the node.
 func (s *search) countAtNode(a *core.Attempt, c choice) {
 	if c.adopted {
 		a.Live.Adopted.Add(1)
@@ -162,8 +162,8 @@ func HashOf(p *core.PoolView, k *core.Key) core.KeyHash {
 // Release decrements the in-flight counts of an attempt. A second call is a bug, and is only
 // counted in DoubleEnds. The caller must then wake the pool's queue if Attempt.Pool.Waiting is positive.
 //
-// A request that is refused because the pool is full must increment Waiting and then call Begin
-// again. Otherwise the last attempt could end in between without waking it.
+// A request that gets PoolFull must increment Waiting and then call Begin
+// again. Otherwise the last attempt could end in between without waking the request.
 func Release(a *core.Attempt) {
 	if a.Ended {
 		a.Live.DoubleEnds.Add(1)

@@ -5,7 +5,7 @@ import (
 	"roost/internal/core/keyload"
 )
 
-// In a cache, a key stays on as few nodes as its load allows. Nothing is remembered, so it returns to its first home
+// In a cache, a key stays on as few nodes as its load allows. Nothing is remembered, so the key returns to its first home
 // as soon as it can. special_keys.go comes first, for pins, hot keys, clients' addresses and local services.
 //
 // The rule uses these terms:
@@ -14,12 +14,12 @@ import (
 //   - It is available if it takes keys, is below its hard limit, has not been tried by this request, and is not in
 //     backoff, which lasts for a second after a failed connect. A paced node has a short backoff after every request.
 //   - It wants a key that is in its share, unless that key keeps failing there. On a retry, a node that has
-//     just refused other requests wants none.
+//     just rejected other requests (refusal.go) wants no key.
 //   - It welcomes a key that it wants while it is below its load limit. A reduced share also lowers that limit.
 //
 // The first step that gives a node decides:
 //
-//  1. The key takes its first home, if that is available and welcomes it.
+//  1. The key takes its first home, if that node is available and welcomes the key.
 //  2. A key that has not earned more nodes (see isConfined) takes the first available home that welcomes it, or else
 //     the least loaded one. Later nodes stand in for homes that take no keys or are in backoff. If its untried homes are
 //     at their hard limit, a failing key is refused, unless the whole pool is full.
@@ -27,7 +27,7 @@ import (
 //  4. If no available node wants the key, it takes the first available one that is below its load limit.
 //  5. Otherwise it takes the least loaded available node. The load limit never refuses a request.
 //  6. If no node is available, last_resort.go decides. Usually the request waits for a slot. If all nodes are
-//     unhealthy and the pool has no fallback, it takes the first untried one in its order, even during a backoff.
+//     unhealthy and the pool has no fallback, it takes the first untried node in the key's order, even during a backoff.
 
 func chooseForCache(s *search) choice {
 	if home := s.row()[0]; home != core.NoNode && s.available(home) && s.welcomes(home) {
@@ -54,8 +54,8 @@ func isConfined(p *core.PoolView, k core.KeyHash, key keyload.Load) bool {
 	return key.Standing >= keyload.Overdue || (key.Standing == keyload.Unproven && !p.Live.Durations.Has(keyload.Tag(k)))
 }
 
-// chooseWithinHomes applies rule 2, also for pinned keys. Successors stand in for homes that are out of service,
-// except for those of a pin. ok is false if the key goes on to other nodes.
+// chooseWithinHomes keeps a confined or pinned key on its homes, even above their load limits (rule 2). Successors stand
+// in for homes that are out of service, except for the homes of a pin. ok is false if the key goes on to other nodes.
 func (s *search) chooseWithinHomes() (_ choice, ok bool) {
 	w := s.pool.Table.Walk(s.hash)
 	pinned := w.Cause == core.Pin
@@ -95,7 +95,8 @@ func (s *search) wouldFillPool() bool {
 	return s.keyLoad.Standing == keyload.Failing && HasRoom(s.pool)
 }
 
-// chooseInOrder applies rules 3 to 6.
+// chooseInOrder searches the key's whole order for an available node that welcomes the key. Failing that, it ignores the
+// shares if no available node wants the key, then ignores the load limits, and finally uses the last resort (rules 3 to 6).
 func (s *search) chooseInOrder() choice {
 	var first pass
 	if c, ok := first.run(s); ok {

@@ -14,7 +14,7 @@ import (
 //  5. In a pool without owners, some keys have rules of their own, such as pinned and hot keys (special_keys.go).
 //  6. The kind of the pool decides.
 
-// choose returns the node for the attempt, or a refusal. It claims nothing, and may be repeated.
+// choose returns the node for the attempt, or an obstacle. It claims nothing, and may be repeated.
 func (s *search) choose(conv *conversation) choice {
 	p := s.pool
 	history := &s.request.History
@@ -54,13 +54,13 @@ func (s *search) choose(conv *conversation) choice {
 	}
 }
 
-// choice is either a node and the reason for choosing it, or a refusal.
+// choice is either a node and the reason for choosing it, or an obstacle.
 type choice struct {
-	node     core.NodeRef // with a refusal, the node to wait for, or NoNode
+	node     core.NodeRef // with an obstacle, the node to wait for, or NoNode
 	why      core.Why
 	obstacle core.Obstacle
 	spilled  bool // overflowed past the homes because of load
-	adopted  bool // see chooseAdopter
+	adopted  bool // the node is a newcomer, and takes over the key from a node that leaves; see chooseAdopter
 	ownNode  bool // the node has the request's session
 }
 
@@ -69,7 +69,7 @@ func noNode(r core.Obstacle) choice { return choice{node: core.NoNode, obstacle:
 // waitFor makes the request wait in the queue for a node that is at its hard limit.
 func waitFor(ref core.NodeRef) choice { return choice{node: ref, obstacle: core.PoolFull} }
 
-// chooseOrWait chooses a node whatever its load limit, or makes the request wait if it is at its hard limit.
+// chooseOrWait chooses a node whatever its load limit, or makes the request wait if the node is at its hard limit.
 func (s *search) chooseOrWait(ref core.NodeRef, why core.Why) choice {
 	if s.full(ref) {
 		return waitFor(ref)

@@ -9,7 +9,7 @@ import (
 const leastStrain = 0.01
 
 // concurrencyFor returns the number of requests below which a node of weight 1 keeps a key, or 0. With concurrency:
-// auto, that number is a guess. So it is 0 while one of the key's homes reports waits or refuses requests.
+// auto, that number is a guess, so the result is 0 while one of the key's homes reports waits or rejects requests.
 func concurrencyFor(p *core.PoolView, k core.KeyHash, now mono.Time) int32 {
 	if p.Settings.Concurrency == core.AutoConcurrency && hasStrainedHome(p, k, now) {
 		return 0

@@ -12,7 +12,7 @@ import (
 // A node is usable unless it is unhealthy, draining or down, has a share of zero, has been tried by this request, or is
 // in backoff, which lasts for a second after a failed connect. The first of these rules that gives a node decides:
 //
-//  1. The conversation takes its own node, if that is usable and below both its load limit and its hard limit. A small
+//  1. The conversation takes its own node, if that node is usable and below both its load limit and its hard limit. A small
 //     share is enough. A node that stays overloaded gives up one of its smallest conversations at a time, which then
 //     counts as new.
 //  2. If its node is at the hard limit but below the load limit, a request that runs the model waits there for 3 s or
@@ -22,12 +22,12 @@ import (
 //     unreachable.
 //  4. A conversation whose node is drained, down or removed takes a node that has joined in the current rollout, and
 //     is below both limits (adopt.go).
-//  5. Among the first eight nodes in its order, any other takes the least busy one that is usable, is below both
-//     limits, and has the key in its share. In an idle pool, that is the first such node (least_busy.go).
+//  5. Any other conversation takes the least busy of the first eight nodes in its order that is usable, is below both
+//     limits, and has the key in its share. In an idle pool, it takes the first such node (least_busy.go).
 //  6. Otherwise cache.go decides.
 //
-// The chosen node becomes the conversation's own, so one that has moved does not return. That does not hold for a
-// query, or for a small request beside a larger one (conversation_record.go).
+// The chosen node becomes the conversation's own, so a conversation that has moved does not return. The node of a
+// query, or of a small request beside a larger one, is not recorded (conversation_record.go).
 
 // conversation holds what the pool remembers about the key of a request. The zero value is an unknown key
 // that must go by the table.
@@ -42,10 +42,10 @@ type conversation struct {
 type standing uint8
 
 const (
-	unplaced  standing = iota // it is new, or has lost its node
+	unplaced  standing = iota // the conversation is new, or has lost its node
 	onNode                    // the node is usable
 	displaced                 // the node is not usable
-	givenUp                   // it leaves the node to even out the load
+	givenUp                   // the conversation leaves the node to even out the load
 )
 
 func chooseForConversation(s *search, conv *conversation) choice {
@@ -60,12 +60,13 @@ func chooseForConversation(s *search, conv *conversation) choice {
 	}
 	c := conv.chooseAnother(s)
 	if c.obstacle != core.NoObstacle && s.affinity.waits {
-		c.node = conv.node // it keeps its place in the queue of its own node
+		c.node = conv.node // the request keeps its place in the queue of its own node
 	}
 	return c
 }
 
-// chooseAnother applies rules 3 to 6.
+// chooseAnother chooses for a conversation that has no node, or cannot use its node: a newcomer in a rollout, or else the
+// least busy node of the key's row. A key that must go by the table, or finds no such node, is placed as in a cache (rules 3 to 6).
 func (conv *conversation) chooseAnother(s *search) choice {
 	if !conv.mayPlace {
 		return chooseForCache(s)
@@ -114,7 +115,7 @@ func (conv *conversation) recall(s *search) {
 }
 
 // takeMove reports whether a key with a history of size bytes should leave an overloaded node. Each
-// larger one raises the bound by a quarter, so the key that moves is among the smallest.
+// key that is larger than Live.MoveUpTo raises that bound by a quarter, so the key that moves is among the smallest.
 func takeMove(l *core.Live, size int64) bool {
 	bound := l.MoveUpTo.Load()
 	switch {

@@ -10,7 +10,7 @@ import (
 
 // record remembers the node of an attempt, and counts the part of the request's body that is new to
 // that node. It does not wait for the response, because concurrent requests and other balancers need
-// the record; [Responded] removes it if the node refuses.
+// the record; [Responded] removes the record if the node rejects the request.
 func (conv *conversation) record(s *search, a *core.Attempt, why core.Why) {
 	m, ok := keymemory.Of(s.pool)
 	if !ok || s.request.Kind == core.Query {
@@ -42,8 +42,8 @@ func BodyBegan(a *core.Attempt) {
 // Responded must be called at the head of each response in a pool that remembers keys. p must be the
 // view that was passed to Begin.
 //
-// A key loses a node that has not accepted its first request, that is full, or that refuses other keys
-// too. Other errors leave it there: an agent may call an endpoint that the node does not have.
+// A key loses a node that has not accepted its first request, that is full, or that rejects other keys
+// too. Other errors leave the key on its node: an agent may call an endpoint that the node does not have.
 func Responded(p *core.PoolView, a *core.Attempt, r *Request, status uint16, busy bool, now mono.Time) {
 	if status < 400 {
 		Accepted(p, a, r, now)

@@ -11,7 +11,7 @@ import (
 )
 
 // The functions in this file record whose requests a node serves and fails. Package outlier
-// decides from that whether errors are the fault of the node, of a key or of a client.
+// decides from these records whether errors are the fault of the node, of a key or of a client.
 
 // countOutcome updates the node's health counters from an outcome. A failure of the relaying peer
 // is not counted.
@@ -80,7 +80,7 @@ func isServerError(o *core.Outcome) bool {
 
 // HeadArrived must be called at the head of each final response, with the time since the attempt began.
 // A good response counts at once, because its body may last for hours. For gRPC, call it once the status
-// has arrived, and only if that is not an error of the server.
+// has arrived, and only if the status is not an error of the server.
 func HeadArrived(a *core.Attempt, status uint16, nanos int64) {
 	if status < 500 || status > 599 {
 		noteGood(a, nanos)

@@ -34,7 +34,7 @@ func Finish(p *core.PoolView, a *core.Attempt, o *core.Outcome, replay core.Repl
 		beginBackoff(p, a.Live, now)
 	}
 	if o.Busy && step != core.StepRetry {
-		noteBad(a, o, core.Failed) // a refusal harms only if it reaches the client
+		noteBad(a, o, core.Failed) // a busy response harms only if it reaches the client
 	}
 	return step
 }
@@ -76,7 +76,7 @@ func otherNodes(p *core.PoolView, k core.KeyHash, h *retry.History, now mono.Tim
 	case h.NodesTried() >= p.ActiveNodes:
 		return retry.NoOthers
 	case h.NodesTried() >= int(p.Table.Policy.Homes) && isFailing(p, k):
-		return retry.NoOthers // it must not spread past its homes
+		return retry.NoOthers // a failing key must not spread past its homes
 	case isLimited(p, k):
 		return othersInSet(p, k, h, now)
 	case anotherAccepts(p, h, now):
@@ -108,7 +108,8 @@ func CountUnacked(p *core.PoolView, a *core.Attempt, began, now mono.Time) {
 // HasAlternative reports whether an unacknowledged attempt should be retried. That requires that
 // the request may be retried, and that p, the current view of the pool, offers another node or
 // another path to the same node. Otherwise it is better to keep waiting, because the kernel keeps
-// retransmitting. For sessions, see session_silence.go. The history of r must refer to the nodes of p.
+// retransmitting. A session or room keeps its node, and is retried there only to give the control plane evidence
+// (session_silence.go). The history of r must refer to the nodes of p.
 func HasAlternative(p *core.PoolView, a *core.Attempt, k *core.Key, sent bool, replay core.Replay, r *Request, rnd uint64, now mono.Time) bool {
 	if _, forbidden := retry.ForbidsResend(p, replay, sent); forbidden {
 		return false

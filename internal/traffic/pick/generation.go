@@ -28,8 +28,8 @@ const (
 	maxSideRequest = 8 << 10
 )
 
-// isSideRequest reports whether a request of size bytes only accompanies a turn with the same key, as one for a
-// title does. Otherwise the two may belong to parallel agents.
+// isSideRequest reports whether a request of size bytes only accompanies a turn with the same key, as a request for a
+// title does. Otherwise the two requests may belong to parallel agents.
 func isSideRequest(size, turn int64) bool {
 	return size <= maxSideRequest && turn > 4*max(size, 1<<10)
 }
@@ -39,7 +39,7 @@ type affinity struct {
 	node       *core.Live // the usable node of its conversation, or nil
 	history    int64      // the bytes that another node would have to process again
 	waits      bool       // that node is at its hard limit, and the request waits for it
-	queueBound float64    // see hasShortestQueue; 0 until it is computed
+	queueBound float64    // the shortest queue of a usable node, for its weight, plus half a request; 0 until hasShortestQueue sets it
 
 	followsSideRequest bool // the other requests of its key, if any, are side requests
 }
@@ -83,8 +83,8 @@ func (s *search) mustLeaveSlot(n *core.NodeView) bool {
 	return s.waited() < s.affinityWait(n)+time.Duration(n.Live.LastWait.Load()) && (s.affinity.waits || !s.hasShortestQueue(n))
 }
 
-// hasShortestQueue reports whether no node that the request could use has a queue that is shorter than
-// that of n by half a request, for its weight. New conversations count too, because they will return.
+// hasShortestQueue reports whether n's queue, for its weight, is less than half a request longer than the shortest queue
+// of the nodes that the request could use. New conversations count too, because they will return.
 func (s *search) hasShortestQueue(n *core.NodeView) bool {
 	queue := func(n *core.NodeView) float64 {
 		requests := float64(n.Live.Waiting.Load()) + s.newKeys(n)

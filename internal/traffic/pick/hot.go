@@ -20,7 +20,7 @@ type Spread struct {
 	Burst bool
 }
 
-// loadOf looks up the spreadingLoad of a key.
+// loadOf returns the current load by which a key is spread; see spreadingLoad.
 func loadOf(p *core.PoolView, k core.KeyHash) keyload.Load {
 	return spreadingLoad(p, p.Live.Keys.Get(keyload.Tag(k)))
 }
@@ -69,8 +69,9 @@ func hotHomes(p *core.PoolView, total poolLoad, key keyload.Load, confined bool)
 }
 
 // chooseHot chooses the first of a hot key's homes that is below the stated concurrency. Otherwise it draws
-// one from each quarter of the list, and chooses the least loaded. ok is false if that is at its limit. Ties go
-// to the earliest, so that a key uses few of its homes while they are idle.
+// a home from each quarter of the list, and chooses the least loaded. Ties go to the earliest, so that a key uses few of its
+// homes while they are idle. ok is false if no home is available, or if the chosen home is at its load limit and the key is
+// not confined.
 func (s *search) chooseHot(homes int) (_ choice, ok bool) {
 	p := s.pool
 	o := orderOf(s.pool.Table, s.hash)
@@ -119,7 +120,7 @@ func (s *search) drawHome(o *order, from, to int, rnd uint16) core.NodeRef {
 // othersWeight returns the weight given to other balancers' requests when homes are compared. All
 // balancers react to the same reports, which are seconds old. If each corrected the whole
 // imbalance, the load would oscillate between nodes. So the other balancers together count no more
-// than this one, and each corrects only its own share.
+// than this balancer, and each corrects only its own share.
 func othersWeight(total poolLoad) float64 {
 	return min(float64(total.own*1000)/float64(total.elsewhere), 1) // own is never 0
 }

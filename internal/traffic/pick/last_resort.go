@@ -8,11 +8,11 @@ import (
 //
 //  1. If a working node is at its hard limit, the request waits for a slot.
 //  2. The request takes a node that only a peer reaches.
-//  3. If some nodes take keys, they are all in backoff or have been tried. The request takes one in backoff, unless
+//  3. If some nodes take keys, they are all in backoff or have been tried. The request takes a node in backoff, unless
 //     it can wait for the backoff to end.
 //  4. If no node takes keys, the health checks may be wrong about all of them (Envoy calls this panic mode). Unless
 //     the pool forbids it, the nodes are tried in the key's order, except for those that are draining or down.
-//     Only a generation respects their backoff. A machine that is known to be dead comes last, and sessions skip it.
+//     Only a generation respects their backoff. A silent node (NodeView.StaysDown) comes last, and sessions skip it.
 
 func (s *search) lastResort() choice {
 	if s.passed.full {
@@ -41,6 +41,8 @@ func (s *search) chooseRelayed() (_ choice, ok bool) {
 	return choice{}, false
 }
 
+// chooseInBackoff decides when all nodes that take keys are in backoff or have been tried. It chooses the first untried
+// node in backoff that has a free slot, unless the request waits for the backoff to end (rule 3).
 func (s *search) chooseInBackoff() choice {
 	switch {
 	case s.waitsOutBackoff():
@@ -53,6 +55,8 @@ func (s *search) chooseInBackoff() choice {
 	return noNode(core.AllNodesTried)
 }
 
+// chooseUnhealthy tries the unhealthy nodes in the key's order when no node takes keys, because the checks may be wrong.
+// It chooses a silent node only if no other node is left to try or to wait for, and never for a session (rule 4).
 func (s *search) chooseUnhealthy() choice {
 	obstacle := core.PoolEmpty
 	firstDead := core.NoNode

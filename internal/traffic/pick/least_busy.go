@@ -10,7 +10,8 @@ import (
 // It is about 2,000 tokens of a prompt, which a language model must process before it can respond.
 const bytesPerRequest = 8 << 10
 
-// maxNewKeys caps a node's count of new conversations. With many short ones all nodes reach it, and only their loads differ.
+// maxNewKeys caps a node's count of new conversations. With many short conversations all nodes reach the cap,
+// and only their loads differ.
 const maxNewKeys = 8
 
 func (s *search) newKeys(n *core.NodeView) float64 {
@@ -18,7 +19,7 @@ func (s *search) newKeys(n *core.NodeView) float64 {
 }
 
 // chooseWithoutKey chooses the least busy of two or more nodes for a request without a key (the power of
-// two choices: Mitzenmacher, 2001). They are the first of a random slot, which respects their weights.
+// two choices: Mitzenmacher, 2001). The candidates are the first nodes of a random slot, which respects their weights.
 func (s *search) chooseWithoutKey() choice {
 	few := 2
 	if s.pool.KeepsSessions() {
@@ -44,7 +45,8 @@ func (s *search) leastBusy(few int) core.NodeRef {
 }
 
 // leastBusyInRow returns the least busy node in a key's row that is available, wants the key and is below its load
-// limit, or NoNode. It compares only a few if those have several requests each, because one more then matters little.
+// limit, or NoNode. It stops after the first few candidates if they have several requests each, because one more request
+// then matters little.
 //
 // Ties go to the node with the fewest recent new keys. In an idle pool they go to the earliest, so that all
 // balancers agree. The loads that other balancers report count only toward the limit. They are

@@ -169,7 +169,7 @@ func HasRoom(p *core.PoolView) bool {
 	return p.Settings.MaxInFlight == 0
 }
 
-// HasSlot reports whether a node stays below its hard limit if promised more requests go to it.
+// HasSlot reports whether a node is below its hard limit, counting the promised requests that are about to go to it.
 func HasSlot(p *core.PoolView, ref core.NodeRef, promised int64) bool {
 	weight := p.Table.Roster[ref].Weight
 	return p.Settings.MaxInFlight == 0 || (weight > 0 && !atHardLimit(p, p.Nodes[ref].Live.InFlight.Load()+promised, weight))

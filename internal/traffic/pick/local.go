@@ -7,8 +7,8 @@ import (
 )
 
 // homeInstance returns the node for a path that is the key only by default, in a pool whose instances follow the load.
-// The path stays on the first of the preferred instances in its order, so it wakes no other. As in any cache, it
-// leaves that instance if it is hot, or if the instance is above its load limit. The result is then NoNode.
+// The path stays on the first of the preferred instances in its order, so it wakes no other instance. As in any cache, the path
+// leaves that instance if it is a hot key, or if the instance is above its load limit. The result is then NoNode.
 func (s *search) homeInstance(hot bool) core.NodeRef {
 	p := s.pool
 	o := orderOf(s.pool.Table, s.hash)
@@ -27,7 +27,7 @@ func (s *search) homeInstance(hot bool) core.NodeRef {
 	if home == core.NoNode || hot {
 		return core.NoNode
 	}
-	// The limit is relative to the mean of all nodes, so count the others as if they were equally busy.
+	// The limit is relative to the mean of all nodes, so count the other instances as if they were as busy as the preferred ones.
 	total := poolLoad{own: s.total.own * int64(p.ActiveNodes) / preferred}
 	if n := &p.Nodes[home]; n.Live.InFlight.Load() >= limitsOf(p, total, s.concurrency()).of(n, false, s.now) {
 		return core.NoNode
@@ -36,7 +36,7 @@ func (s *search) homeInstance(hot bool) core.NodeRef {
 }
 
 // leastBusyInstance chooses among the instances of a local service without waking another. It takes
-// the least busy one that the service prefers, or else one that is awake. It returns NoNode if none is
+// the least busy instance that the service prefers, or else the least busy one that is awake. It returns NoNode if none is
 // available, or if the nodes are not instances.
 //
 // The load limit does not apply, because it is relative to a mean that includes stopped instances.

@@ -14,7 +14,7 @@ import (
 //     a home above the load limit only while the set has further nodes.
 //  2. The key takes the first available node of the set that welcomes it. A key that has not earned more nodes
 //     (see isConfined) looks beyond its homes only if none of them is available.
-//  3. It takes the least loaded available node of the set, or else a paced one.
+//  3. The key takes the least loaded available node of the set, or else a paced node.
 //  4. If the nodes that the request has not tried are at their hard limit, it waits for one of them.
 //  5. If the request has tried them all, it is refused.
 //  6. If the set is empty, no node of the pool is in service, and last_resort.go decides.
@@ -29,7 +29,7 @@ func chooseWithinMaxNodes(s *search) choice {
 	if c, ok := s.chooseInSet(set); ok {
 		return c
 	}
-	return s.chooseInOrder() // it finds no available node, but records the others for the last resort
+	return s.chooseInOrder() // finds no available node, but records the unavailable nodes for the last resort
 }
 
 // chooseHotInSet chooses among the given number of homes by their load. ok is false if the key should try the whole set.
@@ -58,7 +58,7 @@ func (s *search) chooseHotInSet(set NodeSet, homes int) (_ choice, ok bool) {
 	return least.choice, hasNoMoreNodes || s.belowLimit(least.choice.node)
 }
 
-// chooseInSet chooses in the key's order, or refuses. ok is false if the set is empty.
+// chooseInSet chooses a node of the set in the key's order, or returns an obstacle. ok is false if the set is empty.
 func (s *search) chooseInSet(set NodeSet) (_ choice, ok bool) {
 	var least leastLoaded
 	paced := core.NoNode
@@ -123,7 +123,7 @@ func othersInSet(p *core.PoolView, k core.KeyHash, h *retry.History, now mono.Ti
 }
 
 // IsHeldBack reports whether a key would use more nodes now if its pool did not limit them, for display to operators.
-// That is so if it is too hot for its set, or if all nodes of the set are at a limit.
+// A key is held back if it is too hot for its set, or if all nodes of the set are at a limit.
 func IsHeldBack(p *core.PoolView, k core.KeyHash, now mono.Time) bool {
 	if !p.LimitsKeys() {
 		return false

@@ -8,15 +8,15 @@ import (
 // NodeSet iterates over the nodes that a key may use in a pool with max_nodes, in the key's order. They are the first
 // MaxNodes that are in service, so only a node that is unhealthy, draining, down or in backoff gets a stand-in.
 //
-// A pin replaces that number with its own. Its nodes get stand-ins only if none of them is in service.
+// A pin replaces MaxNodes with its own number of homes. Pinned nodes get stand-ins only if none of them is in service.
 //
 // A NodeSet is a plain value and does not allocate. A copy continues from the same position.
 type NodeSet struct {
 	pool    *core.PoolView
 	walk    core.Walk
 	now     mono.Time
-	left    int  // how many more nodes it may yield
-	hasHome bool // it has yielded a home
+	left    int  // how many more nodes the set may yield
+	hasHome bool // the set has yielded a home
 }
 
 // NodeSetOf returns the set of a key. p must limit its keys.

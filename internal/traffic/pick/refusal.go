@@ -8,17 +8,20 @@ import (
 	"roost/internal/traffic/pick/retry"
 )
 
-// A node that refuses requests at once has none in flight, so it would look the least busy. Its
+// In this file, a refusal is a response by which a node rejects a request, such as a 429 (see refusalWeight). It is
+// not a refused connection.
+//
+// A node that rejects requests at once has none in flight, so it would look the least busy. Its
 // refusals therefore count as load, until it accepts a request or they have faded.
 
 const (
 	// refusalFades is the time over which the load of a refusal falls to zero. In a busy pool the node
-	// is tried again after half of it.
+	// is tried again after half of that time.
 	refusalFades = 10 * time.Second
 	// refusing is the weight from which refusals count as load.
 	refusing = 3
 	// acceptsAfter is the time without a refusal after which a retry at a node is free. In a saturated
-	// pool, it bounds the free retries that are refused again.
+	// pool, it bounds the free retries that are rejected again.
 	acceptsAfter = time.Second
 )
 
@@ -39,7 +42,7 @@ func (r refusals) age(now mono.Time) time.Duration {
 	return now.Sub(mono.Time(time.Duration(r>>2) * time.Millisecond)).Abs()
 }
 
-// anotherAccepts reports whether a node that a request has not tried refuses no requests.
+// anotherAccepts reports whether some node that the request has not tried takes keys, and has rejected no request lately.
 func anotherAccepts(p *core.PoolView, h *retry.History, now mono.Time) bool {
 	for i := range p.Nodes {
 		if p.Nodes[i].TakesKeys && refusalsOf(p.Nodes[i].Live).accepts(now) && !h.Tried(core.NodeRef(i)) {
@@ -49,7 +52,7 @@ func anotherAccepts(p *core.PoolView, h *retry.History, now mono.Time) bool {
 	return false
 }
 
-// accepts reports whether the node has refused no request lately.
+// accepts reports whether the node has rejected no request lately.
 func (r refusals) accepts(now mono.Time) bool { return !r.count(now) && r.age(now) >= acceptsAfter }
 
 // count reports whether the refusals count as load.
@@ -65,7 +68,7 @@ func (r refusals) load(p *core.PoolView, n *core.NodeView, now mono.Time) float6
 // isFull reports whether a response means that the node had no room for the request.
 func isFull(status uint16, busy bool) bool { return busy || status == 429 }
 
-// refusalWeight returns how strongly a response suggests that its node would refuse other requests.
+// refusalWeight returns how strongly a response suggests that its node would reject other requests.
 // Most errors are caused by their request, so they count only if the node was chosen for its low load.
 func refusalWeight(why core.Why, o *core.Outcome) int {
 	switch {

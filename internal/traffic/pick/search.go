@@ -20,7 +20,7 @@ type search struct {
 	total        poolLoad
 	keyLoad      keyload.Load // without this request; zero if the key is not counted
 	isNewSession bool         // the session has no node yet
-	confined     bool         // see isConfined
+	confined     bool         // the key has requests in flight, but has not earned more nodes than its homes; see isConfined
 	ending       *core.Live   // the node of an attempt that would end first and free its slot, or nil
 
 	affinity affinity
@@ -31,9 +31,9 @@ type search struct {
 // is available.
 type passedNodes struct {
 	any           bool
-	full          bool         // an untried one is at its hard limit, and not in backoff
-	fullInBackoff bool         // an untried one is at its hard limit, and in backoff
-	inBackoff     core.NodeRef // the first untried one that is in backoff and below its hard limit, or NoNode
+	full          bool         // an untried node is at its hard limit, and not in backoff
+	fullInBackoff bool         // an untried node is at its hard limit, and in backoff
+	inBackoff     core.NodeRef // the first untried node that is in backoff and below its hard limit, or NoNode
 }
 
 // locateKey sets hash and followsSlot.
@@ -85,7 +85,7 @@ func (s *search) available(ref core.NodeRef) bool {
 	return false
 }
 
-// wants reports whether a node admits the key. A retry also passes nodes that refuse requests.
+// wants reports whether a node admits the key. A retry also skips nodes that reject requests (refusal.go).
 func (s *search) wants(ref core.NodeRef) bool {
 	if !Admits(s.pool, ref, s.hash) {
 		return false

@@ -9,8 +9,8 @@ import (
 // recordSession renews or binds the session of an attempt that begins.
 //
 // A session is bound to a new node only when that node responds; see Accepted. Otherwise a short outage of
-// all nodes would bind it to the last node that was tried. One that has taken the least busy node is bound at
-// once, so that its concurrent requests agree.
+// all nodes would bind the session to the last node that was tried. A session that has taken the least busy node is
+// bound at once, so that its concurrent requests agree.
 func recordSession(s *search, c choice) {
 	if c.why == core.WhyRemembered || c.why == core.WhyLeastBusy {
 		Bind(s.pool, s.hash, c.node, s.now)
@@ -42,8 +42,9 @@ func KeepInUse(p *core.PoolView, k core.KeyHash, node *core.Live, now mono.Time)
 	}
 }
 
-// Accepted must be called when the node of an attempt has responded, unless it was busy, or has
-// accepted a raw connection. p must be the view that was passed to Begin.
+// Accepted binds the key to the node of an attempt, if Begin has deferred the binding. Call it when the node has accepted a
+// raw connection, or has sent a response that shows that it serves the key, which a busy response does not. p must be the
+// view that was passed to Begin.
 func Accepted(p *core.PoolView, a *core.Attempt, r *Request, now mono.Time) {
 	if r.binds && !learnedMeanwhile(p, a, r, now) {
 		Bind(p, a.Key, a.Node, now)
@@ -63,6 +64,7 @@ func learnedMeanwhile(p *core.PoolView, a *core.Attempt, r *Request, now mono.Ti
 	if known.Node == a.Node || failedForPeer || !s.keepsSession(m, known) {
 		return false
 	}
-	// The request may have avoided the node for a refusal, of which only the backoff is left by now.
+	// The request may have avoided the node after a refused connection. Once package control has taken Live.DialError,
+	// the backoff is the only trace of that refusal.
 	return !s.node(known.Node).InBackoff(now) || r.onlySilence || r.own == hasNoNode
 }

@@ -8,19 +8,19 @@ import (
 // A request never takes its session or its room from a silent node. It waits until the node responds, or until the control plane has
 // found that the fault is the node's own:
 //
-//   - An attempt that is under way goes on, because the kernel keeps retransmitting. But that gives the control plane
-//     no further evidence, so a request that has been sent dials anew if no other has failed there for a second.
+//   - An attempt that is under way goes on, because the kernel keeps retransmitting. But waiting gives the control plane
+//     no further evidence, so a request that has been sent dials anew if no other request has failed at the node for a second.
 //   - After a failed attempt, the request waits for the end of the node's backoff, and tries again.
 
 // ownNode is the relation of a request to the node that has its session.
 type ownNode uint8
 
 const (
-	elsewhere    ownNode = iota // it has made no attempt, or the last one at another node
+	elsewhere    ownNode = iota // the request has made no attempt, or its last attempt went to another node
 	hasNoNode                   // the session had no node when the last attempt began
-	atOwnNode                   // its last attempt went to that node
-	foundSilent                 // that attempt has met silence; it must wait at least once, since a relay has no backoff
-	awaitsSilent                // it has waited since
+	atOwnNode                   // the last attempt went to the session's node
+	foundSilent                 // the session's node was silent; the request must wait at least once, since a relay has no backoff
+	awaitsSilent                // the request has waited since it found the node silent
 )
 
 // chooseOwnNode chooses the node that has the session, or makes the request wait for it.
@@ -33,7 +33,8 @@ func (s *search) chooseOwnNode(ref core.NodeRef, why core.Why) choice {
 	return c
 }
 
-// hasJustRefused reports whether a node is in backoff after a refusal that the control plane has yet to see.
+// hasJustRefused reports whether a node is in backoff after a refused connection, or another definite failure to
+// connect, that the control plane has yet to see.
 func (s *search) hasJustRefused(ref core.NodeRef) bool {
 	n := s.node(ref)
 	if !n.InBackoff(s.now) {

@@ -14,7 +14,8 @@ import (
 //
 // If rule 2, 3 or 4 finds no node, the next rule applies, and finally that of the pool's kind.
 
-// chooseForSpecialKey applies these rules. ok is false if none has decided.
+// chooseForSpecialKey chooses for a pinned, moved or hot key, a client's address, or a default path. ok is false if the
+// rule of the pool's kind must decide.
 func (s *search) chooseForSpecialKey(conv *conversation) (_ choice, ok bool) {
 	if !s.followsSlot {
 		return s.chooseForException(), true

@@ -9,7 +9,7 @@ const (
 	AtHome    Urgency = iota
 	MoveLater         // a stray that cannot move to its owner now
 	MovePaced
-	MoveNow // the current node has failed
+	MoveNow // the connection's current node is dead
 )
 
 // Stray returns the owner of key k, and how urgently a long connection on the node at must move

@@ -41,7 +41,7 @@ func (t *Table) AppendKey(entries []byte, key uint64, life Lifetime, now mono.Ti
 // TakeUnsent returns the encoded entries that have changed since the last call.
 func (t *Table) TakeUnsent(now mono.Time) []byte { return t.take(unsent, now) }
 
-// TakeUnsaved is like TakeUnsent, and independent of it.
+// TakeUnsaved returns the encoded entries that have changed since its own last call. Calls of TakeUnsent do not affect it.
 func (t *Table) TakeUnsaved(now mono.Time) []byte { return t.take(unsaved, now) }
 
 func (t *Table) take(f feed, now mono.Time) (entries []byte) {
@@ -71,7 +71,7 @@ func (t *Table) take(f feed, now mono.Time) (entries []byte) {
 const redateWithin = 2 * time.Second
 
 // redate dates a recent move at the time of sending. Ages leave out the time in transit, so a peer may
-// have dated the previous choice after the move, above all if that was a retry. An age of 0 still wins.
+// have dated the previous choice after the move, above all if the move was a retry. An age of 0 still wins.
 func (e *entry) redate(now tick) {
 	if s := e.load(); s.at().age(now) < redateWithin {
 		e.state.CompareAndSwap(uint64(s), uint64(now)<<32|uint64(uint32(s)))
@@ -126,8 +126,8 @@ func (t *Table) Merge(entries []byte, delay time.Duration, resend bool, life Lif
 	}
 }
 
-// combine returns the later of two states for the same key and node. It is guessed or unused only if
-// both are.
+// combine returns the later of two states for the same key and node. The result is marked as guessed or unused only if
+// both states are.
 func combine(ours, theirs state, key uint64, now tick) state {
 	later := theirs
 	if ours.at().age(now) < theirs.at().age(now) {

@@ -10,7 +10,7 @@ import (
 // node by load, they would disagree. So the first proposal for a key is kept until its entry exists.
 
 // proposals holds the upper half of a key and a Node.Tag in each word. A word lasts until another key
-// needs it, on average for 4,096 new keys, and is needed only for about one round trip between balancers.
+// takes it, on average for 4,096 new keys, and a proposal is needed only for about one round trip between balancers.
 type proposals [1 << 12]atomic.Uint64
 
 // NoTag is the proposal that a key goes by the table.

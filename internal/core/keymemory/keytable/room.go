@@ -101,7 +101,7 @@ func (s state) needed(maxAge time.Duration, now tick) bool {
 	return s.at().age(now) < maxAge && s.marks()&replaced == 0
 }
 
-// hasRoom reports whether a key could be added without evicting one that was used within maxAge.
+// hasRoom reports whether a key could be added without evicting a key that was used within maxAge.
 func (t *Table) hasRoom(key uint64, maxAge time.Duration, life Lifetime, now tick) bool {
 	if t.mayAdd(t.depth()) {
 		return true
@@ -110,11 +110,11 @@ func (t *Table) hasRoom(key uint64, maxAge time.Duration, life Lifetime, now tic
 	return !s.needed(maxAge, now)
 }
 
-// claim reserves an entry for a key that has none. If only active entries are left, it records that.
-// A session then evicts one, because it could not find its node otherwise. Other keys can go by the
+// claim reserves an entry for a key that has none. If only active entries are left, it records the time in FullAt.
+// A session then evicts an active entry, because it could not find its node otherwise. Other keys can go by the
 // table, so claim returns nil for them.
 //
-// m holds the marks of the new entry. An offered key takes only spare room, and gives it up to any other.
+// m holds the marks of the new entry. An offered key takes only spare room, and gives it up to any other key.
 func (t *Table) claim(key uint64, m marks, life Lifetime, now mono.Time) (*level, *entry) {
 	for at := tickOf(now); ; {
 		depth := t.depth()

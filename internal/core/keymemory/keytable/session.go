@@ -13,7 +13,7 @@ const (
 	// offered marks a cookie that names its node, until the client returns it. Its entry only counts the
 	// session. No other learned key has both marks, because only a key in use can be replaced.
 	offered = unused | replaced
-	// withdrawn marks a guess that was taken back. The entry remains so that other balancers learn that.
+	// withdrawn marks a guess that was taken back. The entry remains so that other balancers receive the withdrawal.
 	withdrawn = guessed | unused | replaced
 )
 
@@ -34,7 +34,7 @@ func (s state) marks() marks {
 }
 
 // certainty ranks entries that name different nodes for a key. A guess yields to a learned node, and
-// a learned node to one that the session has used or moved to.
+// a learned node to a node that the session has used or moved to.
 func (m marks) certainty() int {
 	switch {
 	case m&guessed != 0:
@@ -45,8 +45,8 @@ func (m marks) certainty() int {
 	return 2
 }
 
-// Learn records that a node has issued a key. A known key keeps its node; Learn reports whether that
-// is another one.
+// Learn records that a node has issued a key. A known key keeps its node; Learn reports whether the key
+// belongs to another node.
 func (t *Table) Learn(key uint64, node Node, life Lifetime, now mono.Time) (conflict bool) {
 	at := tickOf(now)
 	if l, e := t.find(key, life, at); e != nil && e.load().marks() == withdrawn {

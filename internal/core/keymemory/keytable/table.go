@@ -7,6 +7,8 @@
 //
 // Keys are hashes. Each call is given the lifetime of entries,
 // because a reload may change it. Package keymemory connects a table to its pool.
+//
+// A key that "goes by the table" takes its home in the pool's core.Table, not a node that is stored here.
 package keytable
 
 import (
@@ -37,19 +39,19 @@ type Table struct {
 	levels [maxLevels]atomic.Pointer[level] // filled from the start
 	budget atomic.Pointer[atomic.Int64]     // the bytes left for growth; nil allows all levels
 
-	proposals atomic.Pointer[proposals] // nil until the first
+	proposals atomic.Pointer[proposals] // nil until the first proposal
 
 	// Created is when the table began to record keys. It must not change once the table is in use.
 	Created mono.Time
 	// FullAt is the last time at which an active key found no room or was evicted, or 0.
 	FullAt mono.Atomic
 	// ByTable is set while new keys must go to their home instead of the least busy node, because
-	// another balancer may have made choices that this one does not have.
+	// another balancer may have made choices that this balancer does not have.
 	ByTable atomic.Bool
 	// Shared is set while other balancers of a cluster are reachable.
 	Shared atomic.Bool
-	// PlacesFrom is the time before which an unknown session may be one that went by the table before
-	// there was a memory. It must not change once the table is in use.
+	// PlacesFrom is the time from which unknown sessions may be placed by load. Until then, an unknown session may have
+	// gone by the table while the pool had no memory. It must not change once the table is in use.
 	PlacesFrom mono.Time
 }
 
@@ -91,7 +93,7 @@ func (t *Table) level(i int) *level {
 
 // A bucket fills two cache lines.
 type bucket struct {
-	fullAt  atomic.Uint32        // Table.FullAt for the keys of this bucket, as a tick; only in the last base level
+	fullAt  atomic.Uint32        // tick at which an active key of this bucket last found no room or was evicted; only in the last base level
 	changed [feeds]atomic.Uint32 // bitmaps of the changed entries
 	moved   atomic.Uint32        // bitmap of the entries with an unsent change of node
 	entries [7]entry
@@ -201,7 +203,7 @@ type Result struct {
 	Found bool
 	Node  Node
 	Age   time.Duration // since the key's last request
-	Size  int64         // of that request's body, rounded down to KiB
+	Size  int64         // of the last request's body, rounded down to KiB
 	Free  bool          // the key is certainly new, and there is room for it
 }
 
@@ -224,7 +226,7 @@ func (t *Table) Get(key uint64, life Lifetime, now mono.Time) Result {
 // bytes the node has not seen: a conversation sends its whole history with each turn, so these are
 // the bytes by which the body has grown since the last request to the same node.
 //
-// The node of an unknown session is recorded as a guess. Another node for a known one is a move.
+// The node of an unknown session is recorded as a guess. Another node for a known session is a move.
 func (t *Table) Put(key uint64, node Node, size int64, life Lifetime, now mono.Time) (newBytes int64) {
 	at := tickOf(now)
 	detail := uint16(min(size>>10, maxSize))
@@ -261,7 +263,7 @@ func (l *level) set(e *entry, key uint64, node Node, detail uint16, now tick) {
 }
 
 // move gives an entry another node. It sets the moved bit after the node, so that a concurrent
-// TakeUnsent cannot apply the bit to the previous one.
+// TakeUnsent cannot apply the bit to the previous node.
 func (l *level) move(e *entry, key uint64, node Node, detail uint16, now tick) {
 	l.set(e, key, node, detail, now)
 	b := l.bucket(key)

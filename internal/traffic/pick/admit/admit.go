@@ -7,7 +7,7 @@
 // The requests of a key that dominates the pool go last. Turns among all keys would let a crawler starve a
 // popular page.
 //
-// With max_nodes, a request waits for the nodes of its key however long that takes, and passes those that wait for
+// With max_nodes, a request waits for the nodes of its key however long that takes, and overtakes requests that wait for
 // other nodes. A key then dominates if it has most of the requests on its own nodes.
 //
 // The constants were chosen with sim/scenes.
@@ -31,9 +31,9 @@ const (
 	medianSteps = 16
 	// leastPatience is the shortest wait that is worth a place in the queue.
 	leastPatience = 10 * time.Millisecond
-	// missFactor weighs the cost of a miss. It also delays the requests behind it, and evicts another key.
+	// missFactor weighs the cost of a miss, because a miss also delays the requests behind it, and evicts another key.
 	missFactor = 3
-	// mostWasted is the bound for PoolLive.Wasted: a tenth.
+	// mostWasted is the part of attempts that their clients may abandon (PoolLive.Wasted) before the queue is reversed: a tenth.
 	mostWasted = 100_000
 	// dominantFor is how long a key is refused first after it has dominated its pool.
 	dominantFor = time.Second
@@ -110,7 +110,7 @@ type Homes struct {
 // All returns the homes, in the key's order.
 func (h *Homes) All() []core.NodeRef { return h.refs[:h.n] }
 
-// HomesOf returns the homes of a key. It has none if it is 0, pinned or remembered, or if it is outgrowing them.
+// HomesOf returns the homes of a key. The result is empty if the key is 0, pinned or remembered, or is outgrowing its homes.
 // With max_nodes, use [OpenSlotInSet] instead.
 func HomesOf(p *core.PoolView, k core.KeyHash, now mono.Time) (h Homes) {
 	hasOwnRule := p.Settings.Remember > 0 || p.LimitsKeys() || p.Table.Exception(k) != nil
@@ -166,7 +166,7 @@ func AwaitedHome(p *core.PoolView, k *core.Key, r *pick.Request, now mono.Time) 
 // Dominates reports whether a key has more than half of the requests in flight on the nodes that it may use.
 func Dominates(p *core.PoolView, k core.KeyHash, now mono.Time) bool {
 	n := int64(p.Live.Keys.Get(keyload.Tag(k)).InFlight)
-	if k != 0 && p.LimitsKeys() { // one request may be most of a small set's
+	if k != 0 && p.LimitsKeys() { // in a small set, even a single request may be the majority
 		return 2*n > inFlightInSet(p, k, now)
 	}
 	return k != 0 && n > 1 && 2*n > p.Live.InFlight.Load()
@@ -186,14 +186,14 @@ func GaveWay(p *core.PoolView, k core.KeyHash, now mono.Time) {
 	p.Live.DominantAt.Store(now)
 }
 
-// RefusedFirst reports whether a full queue refuses the requests of a key before those of others. It holds for a
+// RefusedFirst reports whether a full queue refuses the requests of a key before those of other keys. It stays true for a
 // moment after the key has given way, because the queue keeps such a key at just about half of the slots.
 func RefusedFirst(p *core.PoolView, k core.KeyHash, now mono.Time) bool {
 	return Dominates(p, k, now) || (core.KeyHash(p.Live.Dominant.Load()) == k && now.Sub(p.Live.DominantAt.Load()) < dominantFor)
 }
 
-// FloodingNode returns the node whose requests must make room in a full queue for one that waits for own, or NoNode.
-// That is the node with the most waiting requests, if they are over twice as many as own would have.
+// FloodingNode returns the node whose requests must make room in a full queue for a request that waits for the node own,
+// or NoNode. The result is the node with the most waiting requests, if they are over twice as many as own would have.
 func FloodingNode(p *core.PoolView, own core.NodeRef) core.NodeRef {
 	if int(own) >= len(p.Nodes) || p.KeepsConversations() { // a conversation does not wait long for one node
 		return core.NoNode

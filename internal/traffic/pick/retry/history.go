@@ -18,7 +18,7 @@ type History struct {
 	failures  uint8        // attempts that count toward PoolSettings.MaxTries
 	unacked   uint8        // attempts that the node's host did not acknowledge
 	foundDown bool         // an attempt could not connect to its node
-	drop      drop         // the surest drop so far
+	drop      drop         // of the broken connections so far, the one that most surely points to the request
 	droppedBy core.NodeRef // the node of that drop, from staleDrop on
 }
 
@@ -65,7 +65,7 @@ func (h *History) Attempts() uint8 { return h.attempts }
 // NodesTried returns the number of nodes that the next attempt avoids.
 func (h *History) NodesTried() int { return int(h.n) }
 
-// MustRedial reports whether the next attempt needs a new connection, because an earlier one has broken.
+// MustRedial reports whether the next attempt needs a new connection, because an earlier connection has broken.
 func (h *History) MustRedial() bool { return h.drop != noDrop }
 
 // LastPath returns the relaying peer of the last attempt, or nil.

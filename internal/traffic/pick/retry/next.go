@@ -9,12 +9,12 @@ import (
 //
 //  1. A response stands, unless it is a 503.
 //  2. Nothing is retried once the client has a part of the response, and early data never is.
-//  3. In an outage, the request goes on to the next node or waits for one (outage.go). That uses no try.
-//     If the node of its session or room is silent, it waits for that one.
-//  4. After a busy response, the request goes to another node, unless it is bound to this one.
-//  5. After a fault, it depends on how far the request got; see afterFault.
+//  3. In an outage, the request goes on to the next node or waits for one (outage.go), without using a try.
+//     If the node of its session or room is silent, the request waits for that node.
+//  4. After a busy response, the request goes to another node, unless its session or room binds it to the busy node.
+//  5. After a fault, the decision depends on how far the request got; see afterFault.
 //
-// Most retries use one of the request's tries. Those that may add load to a struggling pool also spend
+// Most retries use one of the request's tries. Retries that may add load to a struggling pool also spend
 // the pool's budget.
 
 // Facts describes an attempt that has ended, and its request.
@@ -37,7 +37,7 @@ type Others uint8
 
 const (
 	NoOthers     Others = iota
-	OthersRefuse        // they have all refused requests lately
+	OthersRefuse        // all of these nodes have rejected requests lately, as with a busy response
 	OthersAccept
 )
 
@@ -139,7 +139,7 @@ func (h *History) afterFault(f *Facts) Reason {
 	return MayHaveRun
 }
 
-// ForbidsResend reports whether a request must not be sent again once it has had a connection. Even an unsent one
+// ForbidsResend reports whether a request must not be sent again once it has had a connection. Even an unsent request
 // may not be replayable: its body can be discarded before the node reports that it did not process it.
 func ForbidsResend(p *core.PoolView, replay core.Replay, sent bool) (_ Reason, forbidden bool) {
 	switch {
@@ -210,7 +210,7 @@ func (h *History) useTryAndBudget(f *Facts, reason Reason) Reason {
 // or the relaying peer's.
 func isUnacknowledged(f core.Fault) bool { return f == core.FaultConnect || f == core.FaultRelay }
 
-// RepeatsAtNode takes the place of Next for a request to all nodes, which no other node can stand in for. It is
+// RepeatsAtNode takes the place of Next for a request to all nodes, which no other node can stand in for. The request is
 // repeated once, if the node had closed an idle connection and mayRepeat is set.
 func (h *History) RepeatsAtNode(a *core.Attempt, o *core.Outcome, mayRepeat bool) bool {
 	h.Allow(a.Node)

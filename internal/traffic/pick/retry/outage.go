@@ -39,7 +39,7 @@ func (h *History) Rest() time.Duration {
 	return restTime
 }
 
-// IsOutage reports whether a refusal of package pick is due to nodes that are down, rather than to nodes
+// IsOutage reports whether an obstacle from package pick is due to nodes that are down, rather than to nodes
 // that have failed this request.
 func (h *History) IsOutage(p *core.PoolView, r core.Obstacle) bool {
 	allOut := p.ActiveNodes == 0
@@ -54,7 +54,7 @@ func (h *History) IsOutage(p *core.PoolView, r core.Obstacle) bool {
 	return r == core.PoolEmpty
 }
 
-// waitsForOwnNode reports whether the attempt has met silence at the node of its session. One request cannot tell
+// waitsForOwnNode reports whether the attempt has met silence at the node of its session or room. One request cannot tell
 // whether the node or the network has failed, so it leaves that decision to the control plane.
 func (f *Facts) waitsForOwnNode() bool {
 	_, forbidden := ForbidsResend(f.Pool, f.Replay, f.Outcome.Sent)
@@ -72,8 +72,8 @@ func (h *History) waitsForDownNode(f *Facts) bool {
 	return f.Outcome.Stage == core.StageConnect && f.couldNotConnect() && h.mayWait(f)
 }
 
-// WaitsForLoadingNode reports whether a response is dropped, because its node is probably loading a model. That is
-// a node that is known to be unhealthy, and responds to a generation with 503.
+// WaitsForLoadingNode reports whether a response is dropped, because its node is probably loading a model. A node counts
+// as loading if it was tried as a last resort, and responds to a generation with 503.
 func (h *History) WaitsForLoadingNode(f *Facts) bool {
 	o := f.Outcome
 	refused := o.Fault == core.NoFault && o.Stage == core.StageHead && o.Status == 503

@@ -22,7 +22,7 @@ const (
 // These are reasons for a retry.
 const (
 	NodeDown        Reason = firstForRetry + iota // the connect has failed, and the request may wait for a node
-	OwnNodeSilent                                 // the node that has the request's session has not responded, and may only pause
+	OwnNodeSilent                                 // the node of the request's session or room is silent, perhaps only briefly
 	NodeLoading                                   // an unhealthy node has responded with 503, and the request may wait for it
 	NotConnected                                  // the connect or the TLS handshake has failed
 	Unacknowledged                                // the node's host has not acknowledged the request

@@ -29,7 +29,7 @@ const maxDraws = 4096
 // AppendValue appends a new value that names a node of p. rnd is a random number, and now is in Unix
 // nanoseconds.
 //
-// The value is chosen so that the node is also its first home. A balancer of an earlier release
+// The value is chosen so that the node is also the value's first home. A balancer of an earlier release
 // hashes the value like any key, and so sends it to the same node.
 func AppendValue(dst []byte, p *core.PoolView, node core.NodeRef, rnd uint64, now int64) []byte {
 	var raw [20]byte
@@ -87,8 +87,8 @@ func parseHex(digits []byte) (n uint64, ok bool) {
 
 // AppendFields appends the Set-Cookie lines for a value.
 //
-// A frame may be allowed only a partitioned cookie. Where the plain one is allowed too, it keeps the
-// frame and a login window on one node. Quotes mark the copy, because earlier releases ignore them
+// A frame may be allowed only a partitioned cookie. Where the plain cookie is allowed too, it keeps the
+// frame and a login window on one node. Quotes mark the partitioned copy, because earlier releases ignore them
 // but would not read another name.
 func AppendFields(dst []byte, name string, value []byte, c *core.Cookie, https bool) []byte {
 	if c.SameSite == core.SameSiteNone {
@@ -113,7 +113,8 @@ func IsValue(value string) bool {
 	return value != "" && len(value) <= Len && strings.Trim(value, "0123456789abcdef.") == ""
 }
 
-// IsRejected reports whether a browser refuses to store a cookie from a host (RFC 6265, 5.3), or one that needs HTTPS.
+// IsRejected reports whether a browser refuses to store a cookie, because the host is outside the cookie's domain
+// (RFC 6265, 5.3), or because the cookie has SameSite=None and so needs HTTPS.
 func IsRejected(c *core.Cookie, host string, https bool) bool {
 	if rest := len(host) - len(c.Domain); c.Domain != "" {
 		isInDomain := rest >= 0 && strings.EqualFold(host[rest:], c.Domain) && (rest == 0 || host[rest-1] == '.')
