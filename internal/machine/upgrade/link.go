@@ -94,7 +94,8 @@ type NodeState struct {
 	Closed bool        `json:"closed,omitempty"` // the node gets no new traffic
 	Cut    bool        `json:"cut,omitempty"`    // its remaining connections are closed
 	CutAt  int64       `json:"cut_at,omitempty"` // when they will be closed, in Unix nanoseconds
-	Dead   bool        `json:"dead,omitempty"`   // the node is unhealthy, despite the field's name; a dead node has Agreed
+	// Unhealthy means that this balancer finds the node unhealthy. Its name in JSON is that of earlier releases.
+	Unhealthy bool `json:"dead,omitempty"`
 	// Lost means that the node's machine is unreachable. The older process closes its connections
 	// to the node, unless it still receives traffic from the node.
 	Lost bool `json:"lost,omitempty"`

@@ -29,7 +29,7 @@ func NodeStates(s *core.Snapshot, status func() core.Status) []NodeState {
 		for j := range p.Nodes {
 			n := &p.Nodes[j]
 			r := NodeState{Pool: p.ID, Node: n.ID, Closed: n.AdminState >= core.AdminDraining, Cut: n.Cut,
-				CutAt: deadlines[[2]string{string(p.ID), string(n.ID)}], Dead: n.Health == core.Unhealthy, Lost: n.Live.Lost.Load() != 0,
+				CutAt: deadlines[[2]string{string(p.ID), string(n.ID)}], Unhealthy: n.Health == core.Unhealthy, Lost: n.Live.Lost.Load() != 0,
 				Agreed: p.Liveness.IsDead(core.NodeRef(j)), InGrace: n.InGrace, Barred: n.Barred}
 			if r != (NodeState{Pool: p.ID, Node: n.ID, InGrace: n.InGrace}) {
 				all = append(all, r)
@@ -107,7 +107,7 @@ func applyNodeStates(s *core.Snapshot, states []NodeState, seq uint64) *core.Sna
 			if r.Cut {
 				n.AdminState = core.AdminDown
 			}
-			if r.Dead {
+			if r.Unhealthy {
 				n.Health = core.Unhealthy
 				n.EffectiveWeight = 0
 			}

@@ -264,8 +264,8 @@ func (l *Loop) OutOfSync() bool {
 	return f != nil && f.outOfSync
 }
 
-// ReachesAllBalancers reports whether every known balancer is reachable. It is safe for concurrent
-// use.
+// ReachesAllBalancers reports whether every voter that may still be serving is reachable. A partner
+// that has been given up does not count. It is safe for concurrent use.
 func (l *Loop) ReachesAllBalancers() bool {
 	f := l.facts.Load()
 	return f != nil && f.reachesAll

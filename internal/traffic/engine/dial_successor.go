@@ -11,7 +11,7 @@ import (
 // handshake or upgrade. Once the balancers agree that the owner is dead, the connection is
 // sent to the successor without waiting for its timeout.
 
-var errNodeUnhealthy = errors.New("the balancers agree that the node is unhealthy")
+var errNodeDead = errors.New("the balancers agree that the node is unhealthy")
 
 func (l *loop) redialFromDeadOwners(snapshot *core.Snapshot) {
 	l.ownerDials = slices.DeleteFunc(l.ownerDials, pendingDial.isOver)
@@ -55,12 +55,12 @@ func awaitedDead(snapshot *core.Snapshot) (dead map[*core.Live]*core.PoolView) {
 
 func (l *loop) redial(d *dialing) {
 	defer l.recoverPanic(d.client)
-	l.dialFailed(d, core.FaultConnect, errNodeUnhealthy)
+	l.dialFailed(d, core.FaultConnect, errNodeDead)
 }
 
 func (l *loop) resendUpgrade(ex *exchange) {
 	defer l.recoverPanic(ex.client)
 	if ex.upload.sent && ex.phase != phaseResponseBody && !ex.client.writeBlocked() {
-		l.failAttempt(ex, core.StageHead, core.FaultConnect, errNodeUnhealthy)
+		l.failAttempt(ex, core.StageHead, core.FaultConnect, errNodeDead)
 	}
 }

@@ -280,7 +280,7 @@ func (l *loop) connectNode(ex *exchange, input []byte) {
 		}
 	}
 	conns := l.idleConnsOf(&ex.Attempt, ex.Settings().TLS)
-	if (ex.Pool.KeepsSessions() || ex.Pool.HasOwners()) && !ex.SurvivesDeadConnection() {
+	if (ex.Pool.KeepsSessions() || ex.Pool.HasOwners()) && !ex.SurvivesBrokenConnection() {
 		l.dropIfSilent(conns)
 	}
 	// A connection that starts with a PROXY header is tied to one client.

@@ -37,7 +37,7 @@ func (l *loop) silence(node *conn) time.Duration {
 // failIfSilent ends an attempt that waits for the response head from a silent machine, and reports whether it did.
 func (l *loop) failIfSilent(ex *exchange) bool {
 	limit := maxSilence
-	canRetry := ex.SurvivesDeadConnection()
+	canRetry := ex.SurvivesBrokenConnection()
 	if canRetry && ex.Attempt.Live.IsLost() {
 		limit = lostSilence
 	}

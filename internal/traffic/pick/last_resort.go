@@ -59,7 +59,7 @@ func (s *search) chooseInBackoff() choice {
 // It chooses a silent node only if no other node is left to try or to wait for, and never for a session (rule 4).
 func (s *search) chooseUnhealthy() choice {
 	obstacle := core.PoolEmpty
-	firstDead := core.NoNode
+	firstSilent := core.NoNode
 	w := s.pool.Table.Walk(s.hash)
 	for ref, _ := w.Next(); ref != core.NoNode; ref, _ = w.Next() {
 		switch n, tried := s.node(ref), s.request.History.Tried(ref); {
@@ -73,12 +73,12 @@ func (s *search) chooseUnhealthy() choice {
 			obstacle = core.PoolFull
 		case !n.StaysDown:
 			return choice{node: ref, why: core.WhyLastResort}
-		case firstDead == core.NoNode:
-			firstDead = ref
+		case firstSilent == core.NoNode:
+			firstSilent = ref
 		}
 	}
-	if firstDead != core.NoNode && obstacle != core.PoolFull {
-		return choice{node: firstDead, why: core.WhyLastResort}
+	if firstSilent != core.NoNode && obstacle != core.PoolFull {
+		return choice{node: firstSilent, why: core.WhyLastResort}
 	}
 	return noNode(obstacle)
 }

@@ -403,8 +403,8 @@ func (x *Exchange) replayIfUnacked() core.Replay {
 	return replay
 }
 
-// SurvivesDeadConnection reports whether RetryUnacked could still retry the request after it has been sent.
-func (x *Exchange) SurvivesDeadConnection() bool {
+// SurvivesBrokenConnection reports whether RetryUnacked could still retry the request after it has been sent.
+func (x *Exchange) SurvivesBrokenConnection() bool {
 	replay := x.replayIfUnacked()
 	replay.Replayable = x.Repeatable()
 	_, forbidden := retry.ForbidsResend(x.Pool, replay, true)

@@ -64,8 +64,8 @@ func (f *Facts) waitsForOwnNode() bool {
 // MetSilence reports whether the attempt has failed without any sign from the node's machine.
 func (f *Facts) MetSilence() bool {
 	o := f.Outcome
-	unanswered := (isUnacknowledged(o.Fault) && !f.PeerRefused) || o.Fault == core.FaultResolve
-	return unanswered && o.Stage <= core.StageHead && f.Attempt.Addr != ""
+	silent := (isUnacknowledged(o.Fault) && !f.PeerRefused) || o.Fault == core.FaultResolve
+	return silent && o.Stage <= core.StageHead && f.Attempt.Addr != ""
 }
 
 func (h *History) waitsForDownNode(f *Facts) bool {
