@@ -92,7 +92,7 @@ type Case struct {
 	HTTPChecks bool `json:"http_checks,omitempty"`
 	// EarlySeconds is the time from the start for which a Checking case measures EarlyCPU.
 	EarlySeconds float64 `json:"early_seconds,omitempty"`
-	// Keeps is the setting of that name for those pools, if it is not the default.
+	// Keeps is the setting of that name for Roost's pools, if it is not the default.
 	Keeps string `json:"keeps,omitempty"`
 	// Smaller names the same case at a smaller size. Roost's figures may be at most maxGrowth times
 	// as large as in that case.

@@ -14,7 +14,9 @@
 // The bodies, the affinity and the requests that the nodes receive are verified before measuring. A
 // contestant that fails this, or closes a client's connection under load, is marked INVALID. With
 // forward auth, each request must carry an unused approval, so a proxy cannot skip or cache the check.
-// With gzip, the load generator verifies the encoding, CRC and length of each response.
+// With gzip, the load generator verifies the encoding, CRC and length of each response. With zstd, it decompresses each
+// new body. With tokens, a proxy must refuse an expired and a forged one. With health checks, it must make as many as
+// its interval requires.
 //
 // Each case interleaves the contestants (A B C A B C) and compares them within a round. A ratio is
 // the median over the rounds, so it can differ from the quotient of two medians. On a shared machine,
@@ -30,6 +32,8 @@
 //   - Memory per transfer is all anonymous memory of the proxy, plus the data in its sockets and pipes, divided by the
 //     number of transfers.
 //   - A proxy at rest has no clients or health checks. A wake-up is a switch to one of its threads.
+//   - The cases with health checks run one contestant at a time, and report its highest memory. The CPU time of a
+//     check includes the kernel's work for the node, as always on loopback.
 //
 // The contestant "relay" copies bytes without parsing them. It is the lower bound for a proxy that
 // makes a system call for each read and write; Roost can fall below it by batching calls with io_uring.
@@ -40,6 +44,10 @@
 // The figures in docs/benchmarks.md for single features were taken with these flags:
 //
 //	-only nginx,nginx-tuned,roost -cases 'auth,gzip*' -rounds 5 -seconds 1
+//	-cases 'checks-*' -rounds 5 -settle 3 -rest 8
+//	-cases 'zstd-3k,jwt-*' -rounds 15 -seconds 0.7
+//	-cases site-500 -rounds 13 -seconds 0.8
+//	-cases rsa-handshake,conversation -rounds 5 -seconds 0.7
 //	-only roost -cases cookie-100k -rounds 60 -seconds 0.5
 //	-cases body-key -rounds 5 -seconds 0.6
 //	-only roost -cases 'grow-*' -rounds 7 -seconds 0.4
@@ -64,6 +72,6 @@
 //
 // # Budgets
 //
-// The goals of the cases are in cases.go, and the benchmarks in e2e fail if they exceed theirs. Tests
+// The goals of the cases are in cases.go and settings.go, and the benchmarks in e2e fail if they exceed theirs. Tests
 // assert sizes and allocations, but never times. A microbenchmark's budget is in its comment.
 package main

@@ -104,6 +104,9 @@ func roostPools(b *strings.Builder, s setup) {
 		} else if s.c.Kind != Checking {
 			b.WriteString("    health: { probe: none }\n")
 		}
+		if s.c.Keeps != "" {
+			fmt.Fprintf(b, "    keeps: %s\n", s.c.Keeps)
+		}
 		if s.c.Agent {
 			b.WriteString("    keeps: cache\n") // whatever the key, so that only its cost is compared
 		}

@@ -1,7 +1,7 @@
 package main
 
-// settingsCases returns the cases for settings that most sites use: health checks, compression for browsers, and
-// verified tokens.
+// settingsCases returns the cases for settings that most sites use: health checks, compression for browsers,
+// verified tokens, and RSA certificates.
 func settingsCases() []Case {
 	return []Case{
 		{Name: "checks-tcp", About: "default health checks of 1,000 nodes, no clients", Kind: Checking, Threads: 2, Nodes: 1000,
@@ -24,5 +24,11 @@ func settingsCases() []Case {
 			Threads: 1, Conns: 64, Path: pathSmall, JWT: rs256, Goal: Goal{CPU, 0.5, 0.5}},
 		{Name: "jwt-es256", About: "100 B keep-alive GET with the key in a verified ES256 token, 64 connections and tokens, one core", Pinned: true,
 			Threads: 1, Conns: 64, Path: pathSmall, JWT: es256, Goal: Goal{CPU, 0.3, 0.3}},
+
+		// These have no goals. Their costs are known and accepted; see docs/benchmarks.md.
+		{Name: "rsa-handshake", About: "a full TLS 1.3 handshake (RSA-2048) per 100 B GET, 32 at once, one core", Front: TLS, RSA: true,
+			Pinned: true, Threads: 1, Conns: 32, Path: pathSmall, PerRequest: true},
+		{Name: "conversation", About: "50 KB POST to a pool that keeps conversations, 32 connections, one core", Pinned: true, Threads: 1,
+			Conns: 32, Path: pathSmall, Post: 50_000, Keeps: "conversations"},
 	}
 }
