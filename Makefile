@@ -151,7 +151,7 @@ hosts: ## boot Debian's amd64 and arm64 kernels under emulation, and test the en
 	packaging/hosts/run '$(BIN)/hosts'
 
 .PHONY: fault-times
-fault-times: ## check the times in the failure table of docs/guide/clusters.md; needs root and an idle machine
+fault-times: ## check the times in the failure table of docs/reference/clusters.md; needs root and an idle machine
 	$(GO) test ./e2e -timeout 30m -run '^$$' -benchtime 1x \
 	  -bench '^Benchmark(LeaderFailure|SingleFaults|PrimaryFailover|RestoredBackup|AgreementOnDeadNode|RetryAfterSilentCut|HealedSplit)$$'
 

@@ -165,7 +165,7 @@ func TestRenderedFilesDifferFromRoostOnlyAsDocumented(t *testing.T) {
 	} else {
 		ln.Close()
 	}
-	manual, err := os.ReadFile("../docs/uses/nginx-and-haproxy.md")
+	manual, err := os.ReadFile("../docs/reference/render.md")
 	if err != nil {
 		t.Fatal(err)
 	}

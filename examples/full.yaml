@@ -1,4 +1,4 @@
-# Every setting, most with its default. docs/SETTINGS.md explains each setting and the reason for its default. A test checks that
+# Every setting, most with its default. docs/reference/settings.md explains each setting and the reason for its default. A test checks that
 # no setting is missing here.
 version: 1
 cluster: roost # balancers with the same cluster name map keys to the same nodes

@@ -16,32 +16,37 @@ import (
 	"testing"
 )
 
+// A comment after a figure in the reference, such as "30 s <!-- plan/health/outage: sessionGrace -->", names a package of
+// internal/ and a Go expression for the figure. Every row of a table of constants has one, and prose may.
 func TestConstantsInTheManualMatchTheCode(t *testing.T) {
-	row := regexp.MustCompile(`^\| (.+) \| (.+) <!-- (\S+): (.+) --> \|$`)
+	tagged := regexp.MustCompile(`([0-9][0-9,./]*(?: [A-Za-z%]+)?) ?<!-- ([a-z0-9/]+): (.+?) -->`)
+	anyTag := regexp.MustCompile(`<!-- [a-z0-9/]+: `)
 	code := declarations{files: token.NewFileSet(), packages: map[string]*types.Package{}}
+	pages, _ := filepath.Glob("docs/reference/*.md") // the pattern is valid
 	checked := 0
-	for line := range strings.SplitSeq(prose(t, "docs/CONSTANTS.md"), "\n") {
-		if !strings.HasPrefix(line, "|") || line == "| constant | value |" || line == "| --- | --- |" {
-			continue
+	for _, page := range pages {
+		inConstants := false
+		for line := range strings.SplitSeq(prose(t, page), "\n") {
+			figures := tagged.FindAllStringSubmatch(line, -1)
+			isRow := inConstants && strings.HasPrefix(line, "|") && !strings.HasPrefix(line, "| ---")
+			if len(figures) != len(anyTag.FindAllString(line, -1)) || (isRow && len(figures) == 0) {
+				t.Errorf("%s: want a figure, followed by a comment with its package and expression, in %q", page, line)
+			}
+			inConstants = line == "| constant | value |" || (inConstants && strings.HasPrefix(line, "|"))
+			for _, m := range figures {
+				figure, folder, expression := m[1], m[2], m[3]
+				got, err := code.evaluate(module+"/internal/"+folder, expression)
+				if err != nil {
+					t.Errorf("%s: %s: %v", page, expression, err)
+				} else if want := parseFigure(t, figure); math.Abs(got/want-1) > 1e-9 {
+					t.Errorf("%s has %s, but %s in %s is %g", page, figure, expression, folder, got)
+				}
+				checked++
+			}
 		}
-		m := row.FindStringSubmatch(line)
-		if m == nil {
-			t.Fatalf("the row %q names no package and expression", line)
-		}
-		description := m[1]
-		figure := m[2]
-		folder := m[3]
-		expression := m[4]
-		got, err := code.evaluate(module+"/internal/"+folder, expression)
-		if err != nil {
-			t.Errorf("%s: %v", description, err)
-		} else if want := parseFigure(t, figure); math.Abs(got/want-1) > 1e-9 {
-			t.Errorf("%s: the page has %s, but %s is %g", description, figure, expression, got)
-		}
-		checked++
 	}
-	if checked == 0 {
-		t.Error("the page has no constants")
+	if checked < 100 {
+		t.Errorf("the reference has %d figures with an expression, want at least 100", checked)
 	}
 }
 
@@ -50,7 +55,7 @@ func parseFigure(t *testing.T, text string) float64 {
 	t.Helper()
 	units := map[string]float64{"": 1, "%": 0.01, "KiB": 1 << 10, "MiB": 1 << 20, "s": 1e9, "min": 60e9, "h": 3600e9, "days": 86400e9}
 	number, unit, _ := strings.Cut(text, " ")
-	exact, ok := new(big.Rat).SetString(number)
+	exact, ok := new(big.Rat).SetString(strings.ReplaceAll(number, ",", ""))
 	if !ok || units[unit] == 0 {
 		t.Fatalf("%q is not a number with a known unit", text)
 	}

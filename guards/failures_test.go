@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestEachRowOfTheFailureTableIsAsserted ties the table "When something fails" in docs/guide/clusters.md to the tests that assert its
+// TestEachRowOfTheFailureTableIsAsserted ties the table "When something fails" in docs/reference/clusters.md to the tests that assert its
 // effects, and to the benchmarks that assert its times. Update this list when you add a row or change a time.
 func TestEachRowOfTheFailureTableIsAsserted(t *testing.T) {
 	rows := []struct{ failure, times, tests string }{
@@ -38,7 +38,7 @@ func TestEachRowOfTheFailureTableIsAsserted(t *testing.T) {
 			}
 		}
 	}
-	_, section, _ := strings.Cut(prose(t, "docs/guide/clusters.md"), "| what fails |")
+	_, section, _ := strings.Cut(prose(t, "docs/reference/clusters.md"), "| what fails |")
 	table, _, _ := strings.Cut(section, "\n\n")
 	seconds := regexp.MustCompile(`(about )?[\d.]+ s\b`)
 	for _, line := range strings.Split(table, "\n")[2:] {
@@ -46,7 +46,7 @@ func TestEachRowOfTheFailureTableIsAsserted(t *testing.T) {
 		got = append(got, failure+": "+strings.Join(seconds.FindAllString(line, -1), "; "))
 	}
 	if !slices.Equal(got, want) {
-		t.Errorf("docs/guide/clusters.md has the failures and times\n%s\n\nbut these are asserted:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+		t.Errorf("docs/reference/clusters.md has the failures and times\n%s\n\nbut these are asserted:\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
 }
 

@@ -15,21 +15,21 @@ import (
 
 func TestTheManualHasEveryFlagOfServe(t *testing.T) {
 	t.Parallel()
-	text, err := os.ReadFile("../../docs/SETTINGS.md")
+	text, err := os.ReadFile("../../docs/reference/settings.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, table, _ := strings.Cut(string(text), "## Flags of `roost serve`\n")
 	serveCommand().Flags().VisitAll(func(f *pflag.Flag) {
 		if f.Name != "config" && !strings.Contains(table, "`--"+f.Name+" ") && !strings.Contains(table, "`--"+f.Name+"`") {
-			t.Errorf("docs/SETTINGS.md does not have --%s", f.Name)
+			t.Errorf("docs/reference/settings.md does not have --%s", f.Name)
 		}
 	})
 }
 
 func TestReferenceOfCommandsIsUpToDate(t *testing.T) {
 	t.Parallel()
-	const path = "../../docs/COMMANDS.md"
+	const path = "../../docs/reference/commands.md"
 	want := commandsPage(program())
 	if *update {
 		if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
@@ -37,7 +37,7 @@ func TestReferenceOfCommandsIsUpToDate(t *testing.T) {
 		}
 	}
 	if got, err := os.ReadFile(path); err != nil || string(got) != want {
-		t.Errorf("docs/COMMANDS.md differs from the program's help (read error: %v); run this test with -update", err)
+		t.Errorf("docs/reference/commands.md differs from the program's help (read error: %v); run this test with -update", err)
 	}
 }
 

@@ -49,7 +49,7 @@ func TestHelpAvoidsRetiredTerms(t *testing.T) {
 func TestTablesAvoidRetiredTerms(t *testing.T) {
 	t.Parallel()
 	for _, pattern := range []string{"testdata/golden/*.txt", "../admin/explain/testdata/*.golden",
-		"demo/testdata/*.golden", "top/testdata/*.txt", "../../docs/SETTINGS.md", "../../docs/guide/configuration.md",
+		"demo/testdata/*.golden", "top/testdata/*.txt", "../../docs/reference/settings.md", "../../docs/guide/configuration.md",
 		"../../docs/guide/keys.md", "../../docs/guide/routes.md", "../../docs/guide/tls.md"} {
 		files, _ := filepath.Glob(pattern)
 		if len(files) == 0 {

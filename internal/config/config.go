@@ -10,7 +10,7 @@
 // one machine may be invalid on another.
 //
 // Settings, their defaults and the reasons for them are declared where they are decoded (root.go,
-// listener.go, rule.go, pool.go, state.go, store.go, gossip.go, admin.go). docs/SETTINGS.md and
+// listener.go, rule.go, pool.go, state.go, store.go, gossip.go, admin.go). docs/reference/settings.md and
 // the JSON Schema are generated from these declarations.
 package config
 

@@ -13,7 +13,7 @@ const maxShards = 1024
 
 func (p *poolDraft) shardsSetting(d *decoder) setting {
 	return setting{name: "shards", kind: "names of nodes", nested: true, ifWritten: true, read: func(v value) { p.readShards(d, v) },
-		doc: "Required with `keeps: data`: the names of the nodes over which keys are hashed, in any order and with equal weights; at most 1,024. Other nodes get only pinned keys. While the node of a shard is absent, its keys are refused. A change of this list gives keys other nodes but does not move their data, so a reload needs `--remap`. See [Tenants and repositories](uses/stores.md#tenants-and-repositories)."}
+		doc: "Required with `keeps: data`: the names of the nodes over which keys are hashed, in any order and with equal weights; at most 1,024. Other nodes get only pinned keys. While the node of a shard is absent, its keys are refused. A change of this list gives keys other nodes but does not move their data, so a reload needs `--remap`. See [Tenants and repositories](../uses/stores.md#tenants-and-repositories)."}
 }
 
 // readShards reads the names of the shards. Nodes and keeps must be read before.

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-const referenceDoc = "../../docs/SETTINGS.md"
+const referenceDoc = "../../docs/reference/settings.md"
 
 // TestReferenceListsEverySetting compares the generated parts of the reference with the decoder's declarations.
 func TestReferenceListsEverySetting(t *testing.T) {

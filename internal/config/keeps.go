@@ -19,7 +19,7 @@ type keepsValues struct {
 func (p *poolDraft) keepsSetting(d *decoder) setting {
 	s := choice(d, "keeps", "", []string{"cache", "sessions", "conversations", "rooms", "data"},
 		[]core.Keeps{core.KeepsCache, core.KeepsSessions, core.KeepsConversations, core.KeepsRooms, core.KeepsData}, &p.conf.Settings.Keeps,
-		"What the nodes keep for a key, which decides when a key may leave its node; see [What a pool keeps](guide/keys.md#what-a-pool-keeps). It chooses the defaults of `spread`, `remember` and `owner`, and for `conversations` those of the timeouts, the queue and the health checks. With `data`, a key never leaves its node, and the pool needs `shards`. By default a pool keeps `sessions` if its first key is a cookie, `conversations` if its keys include `conversation`, and `rooms` if it has an `owner`. Otherwise it keeps a `cache`. It also does if it sets `owner: none`, `spread: true` or `remember: off`. Routes without a `key` do not count.")
+		"What the nodes keep for a key, which decides when a key may leave its node; see [What a pool keeps](../guide/keys.md#what-a-pool-keeps). It chooses the defaults of `spread`, `remember` and `owner`, and for `conversations` those of the timeouts, the queue and the health checks. With `data`, a key never leaves its node, and the pool needs `shards`. By default a pool keeps `sessions` if its first key is a cookie, `conversations` if its keys include `conversation`, and `rooms` if it has an `owner`. Otherwise it keeps a `cache`. It also does if it sets `owner: none`, `spread: true` or `remember: off`. Routes without a `key` do not count.")
 	read := s.reader()
 	s.nested = true
 	s.read = func(v value) {

@@ -58,7 +58,7 @@ func (l *listenerDraft) read(d *decoder, v value) {
 			}
 		}, doc: "The program in `services` that accepts connections here by itself, so that no proxy is in the way. It can only be combined with `address`; routes, TLS and the like need a pool."},
 		choice(d, "protocol", "http", []string{"http", "tcp"}, []core.ListenProtocol{core.ServesHTTP, core.ServesTCP}, &s.Protocol,
-			"The protocol that clients use. `tcp` forwards bytes in both directions without interpreting them. The key comes from data that is available before the first byte goes to a node; see [TCP](guide/configuration.md#tcp)."),
+			"The protocol that clients use. `tcp` forwards bytes in both directions without interpreting them. The key comes from data that is available before the first byte goes to a node; see [TCP](../guide/configuration.md#tcp)."),
 		{name: "address", kind: "host:port, :port, [v6]:port or unix:/path", def: ":8080", read: func(v value) {
 			if text, ok := d.text(v); ok {
 				if a, ok := d.address(v, text, forListening); ok {
@@ -97,7 +97,7 @@ func (l *listenerDraft) read(d *decoder, v value) {
 		http(d.toggle("compress", "false", &s.Compress, "Compress responses with zstd or gzip, also for announced services. A route's `compress` overrides it. "+
 			"It applies to `text/*`, JSON, JavaScript, XML, SVG, YAML, WebAssembly, icons and uncompressed fonts, from 1 KiB. "+
 			"It skips HEAD, ranges, HTTP/1.0 clients, `no-transform`, event streams, NDJSON and gRPC, and bodies that are encoded, have a checksum or signature, or end only with their connection. "+
-			"Off by default, because it can reveal secrets; see [Compression](guide/configuration.md#compression).")),
+			"Off by default, because it can reveal secrets; see [Compression](../guide/configuration.md#compression).")),
 		http(setting{name: "error_page", kind: "HTML file", read: func(v value) { s.ErrorPage = d.content(v).body },
 			doc: "The page that browsers get with Roost's own errors. `{status}`, `{code}`, `{message}`, `{host}` and `{request_id}` are filled in. Programs still get JSON, and the errors of nodes pass unchanged."}),
 	}
@@ -208,7 +208,7 @@ func (d *decoder) readLimits(v value, s *core.ListenerSettings, maxBody *int64, 
 		d.duration("head_timeout", "10s", time.Millisecond, time.Hour, &s.HeadTimeout, "The time for a whole request head, from its first byte to its last. A new connection that sends nothing is closed after the same time. With `protocol: tcp`, the time for the bytes that the key is made of. A head fits into one or two packets: a client that needs longer is attacking, or has lost its network."),
 		idle.storeIn(&idleValue),
 		http(d.duration("body_timeout", "30s", time.Millisecond, day, &s.BodyTimeout, "The longest pause within a request body. Mobile networks pause for seconds, and then resume.")),
-		d.duration("send_timeout", sendTimeout, time.Millisecond, day, &s.SendTimeout, "How long a write to the client may make no progress. For TCP and WebSockets, it also applies to writes to the node. With `protocol: tcp` the default is 10m. Both defaults are those of nginx; see [Slow clients](guide/operating.md#slow-clients-pauses-and-early-responses)."),
+		d.duration("send_timeout", sendTimeout, time.Millisecond, day, &s.SendTimeout, "How long a write to the client may make no progress. For TCP and WebSockets, it also applies to writes to the node. With `protocol: tcp` the default is 10m. Both defaults are those of nginx; see [Slow clients](transfers.md#slow-clients-pauses-and-early-responses)."),
 		http(d.count("min_body_rate", "240", 0, 1<<20, &s.MinBodyRate, "The lowest rate, in bytes per second, at which a client must send a request body and read a response. Only time in which Roost waits for the client counts, so event streams may be silent. A client may fall behind by `body_timeout` or `send_timeout` in total. Without a lowest rate, one byte within each timeout would hold a connection forever. IIS also requires 240, and every modem is faster. `0` allows any rate.")),
 	)
 	if s.Protocol == core.ServesHTTP && s.IdleTimeout == 0 && idleValue.isExplicit() && !d.hasErrorIn(v) {

@@ -24,7 +24,7 @@ func (d *decoder) readTLS(v value, t *core.TLS) {
 			})
 		}, doc: "The certificates to choose from. The client gets the one for the name that it asks for (SNI), or the first if none matches. Files are read again when they change."},
 		setting{name: "acme", kind: "an e-mail address, true, or a block of settings", nested: true, read: func(v value) { t.ACME = d.readACME(v) },
-			doc: "Obtain and renew certificates automatically, for the hosts of the listener's routes and for announced names. Names that a file in `certificates` covers are left out. By turning it on, you accept the authority's terms of service. See [TLS](guide/tls.md)."},
+			doc: "Obtain and renew certificates automatically, for the hosts of the listener's routes and for announced names. Names that a file in `certificates` covers are left out. By turning it on, you accept the authority's terms of service. See [TLS](../guide/tls.md)."},
 		choice(d, "min_version", "1.2", []string{"1.2", "1.3"}, []uint16{tls.VersionTLS12, tls.VersionTLS13}, &t.MinVersion,
 			"The oldest version of TLS that clients may use. 1.0 and 1.1 are broken (RFC 8996). `1.3` excludes clients from before 2018."),
 		choice(d, "client_auth", "off", []string{"off", "optional", "required"}, []core.ClientAuth{core.ClientAuthOff, core.ClientAuthOptional, core.ClientAuthRequired}, &t.ClientAuth,

@@ -25,7 +25,7 @@ func (r *routeDraft) matchSettings(d *decoder) []setting {
 		setting{name: "host", kind: "host or *.host, or a list", read: func(v value) { r.readHosts(d, v) },
 			doc: "The host that the client asks for, without port. With a list, any of them matches. Letter case and a trailing dot are ignored. Write internationalized names in Punycode. With `protocol: tcp` it is the name that a TLS client asks for (SNI). `*.example.com` matches every name below `example.com`, at any depth, but not `example.com` itself."},
 		setting{name: "path", kind: "path pattern, or a list", read: func(v value) { r.pathOK = r.readPaths(d, v) },
-			doc: "A pattern for the path. In `/r/{app}/{fn...}`, `{app}` captures one segment, and `{fn...}` the rest. `/api/*` matches `/api` and everything below it, and the segment `(r0|v3)` either word. With a list, any pattern matches. Letter case and trailing slashes matter. `/:name` and `/<name>` mean `/{name}`. A route may have 256 patterns. See [Paths](guide/routes.md#paths)."},
+			doc: "A pattern for the path. In `/r/{app}/{fn...}`, `{app}` captures one segment, and `{fn...}` the rest. `/api/*` matches `/api` and everything below it, and the segment `(r0|v3)` either word. With a list, any pattern matches. Letter case and trailing slashes matter. `/:name` and `/<name>` mean `/{name}`. A route may have 256 patterns. See [Paths](../guide/routes.md#paths)."},
 		r.matchPathRegexp(d),
 		setting{name: "methods", kind: "methods", read: func(v value) { r.readMethods(d, v) },
 			doc: "The methods that the request may have. `GET` includes `HEAD`."},
@@ -40,7 +40,7 @@ func (r *routeDraft) matchSettings(d *decoder) []setting {
 		setting{name: "json", kind: "values by path", nested: true, ifWritten: true, read: func(v value) {
 			r.http = append(r.http, reference{v, "json"})
 			d.eachEntry(v, "PATH", maxMembers, func(key, v value) { r.readMember(d, key, v) })
-		}, doc: "Members that the request's JSON body must have, such as `model: big`. Paths are written as in the key `json:`. With a list, any of the values matches. An empty value allows any, and `false` matches a member that is absent, null or false. Values are compared as text, so `7` and `7.0` differ. Roost holds the whole body, and refuses one that is not JSON or repeats the member. See [Matching a JSON body](guide/routes.md#matching-a-json-body)."},
+		}, doc: "Members that the request's JSON body must have, such as `model: big`. Paths are written as in the key `json:`. With a list, any of the values matches. An empty value allows any, and `false` matches a member that is absent, null or false. Values are compared as text, so `7` and `7.0` differ. Roost holds the whole body, and refuses one that is not JSON or repeats the member. See [Matching a JSON body](../guide/routes.md#matching-a-json-body)."},
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 
 func (r *routeDraft) matchClient(d *decoder) setting {
 	return d.someNetworks("client", &r.rt.Match.Clients, "leave the setting out for any client",
-		"The addresses that the client may have. Unlike with `allow`, other clients go on to later routes. Behind a proxy, set the listener's `trusted_proxies`. A client on a unix socket has no address, unless a PROXY header gives it one. See [Matching clients](guide/routes.md#matching-clients).").storeIn(&r.clients)
+		"The addresses that the client may have. Unlike with `allow`, other clients go on to later routes. Behind a proxy, set the listener's `trusted_proxies`. A client on a unix socket has no address, unless a PROXY header gives it one. See [Matching clients](../guide/routes.md#matching-clients).").storeIn(&r.clients)
 }
 
 // blocksClients reports whether r refuses the clients that it matches. Such a route also applies to TCP

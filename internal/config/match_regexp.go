@@ -11,7 +11,7 @@ import (
 
 func (r *routeDraft) matchPathRegexp(d *decoder) setting {
 	return setting{name: "path_regex", kind: "regular expression (RE2), or a list", read: func(v value) { r.pathOK = r.readPathRegexps(d, v) },
-		doc: "A regular expression for the path, in place of `path`, such as `\\.php$`. It may match any part of the path, so write `^` and `$` for its start and end. With a list, any expression matches. Groups capture nothing. See [Regular expressions](guide/routes.md#regular-expressions)."}
+		doc: "A regular expression for the path, in place of `path`, such as `\\.php$`. It may match any part of the path, so write `^` and `$` for its start and end. With a list, any expression matches. Groups capture nothing. See [Regular expressions](../guide/routes.md#regular-expressions)."}
 }
 
 func (r *routeDraft) readPathRegexps(d *decoder, v value) (ok bool) {

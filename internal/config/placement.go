@@ -15,7 +15,7 @@ type placementValues struct {
 
 func (p *poolDraft) placementSetting(d *decoder) setting {
 	return choice(d, "placement", "balanced", []string{"balanced", "by_name"}, []bool{false, true}, &p.conf.Intent.ByName,
-		"How the table gives each key its order of nodes. `balanced` evens out the nodes' shares, and lets a replacement inherit the keys of the node that it replaces. The table then depends on the pool's history, so several balancers must form a cluster. With `by_name`, it depends only on the names and weights of the nodes, so balancers agree without a cluster or any state. Changing this setting moves nearly all keys once, sessions too. See [Placing by name](guide/keys.md#placing-by-name).").storeIn(&p.placement)
+		"How the table gives each key its order of nodes. `balanced` evens out the nodes' shares, and lets a replacement inherit the keys of the node that it replaces. The table then depends on the pool's history, so several balancers must form a cluster. With `by_name`, it depends only on the names and weights of the nodes, so balancers agree without a cluster or any state. Changing this setting moves nearly all keys once, sessions too. See [Placing by name](load.md#placing-by-name).").storeIn(&p.placement)
 }
 
 func (p *poolDraft) maxNodesSetting(d *decoder) setting {
@@ -29,7 +29,7 @@ func (p *poolDraft) maxNodesSetting(d *decoder) setting {
 			n, _ := d.number(v, text, 1, maxPinHomes)
 			p.conf.Settings.MaxNodes = uint8(n)
 		}
-	}, doc: "In a pool that keeps a `cache`: the most nodes that one key uses, however hot it is. Only a node that is out of service gets a stand-in. At the `limits.in_flight` of these nodes, the key's requests wait in the queue. A pin replaces the limit with its own number of nodes. Off by default, so that a hot key gets as many nodes as it needs; see [A fixed set of nodes](guide/keys.md#a-fixed-set-of-nodes)."}
+	}, doc: "In a pool that keeps a `cache`: the most nodes that one key uses, however hot it is. Only a node that is out of service gets a stand-in. At the `limits.in_flight` of these nodes, the key's requests wait in the queue. A pin replaces the limit with its own number of nodes. Off by default, so that a hot key gets as many nodes as it needs; see [A fixed set of nodes](load.md#a-fixed-set-of-nodes)."}
 }
 
 func (p *poolDraft) checkPlacement(d *decoder) {

@@ -35,7 +35,7 @@ func (r *routeDraft) rates(d *decoder) setting {
 		default:
 			d.oneOrMore(v, core.MaxRates, func(v value) { r.readRate(d, v) })
 		}
-	}, doc: "Limits the requests of each client or key, across all balancers of a cluster; see [Rate limits](guide/routes.md#rate-limits). Further requests get a 429. With `protocol: tcp` it limits new connections. From a list of up to eight, every limit applies. A WebSocket whose key is in its first message is closed with code 1013. Like `allow`, it covers other spellings of the route's paths. Off by default."}
+	}, doc: "Limits the requests of each client or key, across all balancers of a cluster; see [Rate limits](../guide/routes.md#rate-limits). Further requests get a 429. With `protocol: tcp` it limits new connections. From a list of up to eight, every limit applies. A WebSocket whose key is in its first message is closed with code 1013. Like `allow`, it covers other spellings of the route's paths. Off by default."}
 }
 
 // readRate reads one limit, written either as a string or as a block with options.

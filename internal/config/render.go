@@ -28,7 +28,7 @@ type renderDraft struct {
 
 func (f *configDraft) renderSetting(d *decoder) setting {
 	return setting{name: "render", kind: "programs by name", nested: true, read: func(v value) { f.readRenders(d, v) },
-		doc: "Programs that serve the listeners in Roost's place: `nginx`, `haproxy`, or any other with a `template`. Roost writes their configuration, tests it, and rolls it back if the test or the reload fails. See [nginx and HAProxy](uses/nginx-and-haproxy.md)."}
+		doc: "Programs that serve the listeners in Roost's place: `nginx`, `haproxy`, or any other with a `template`. Roost writes their configuration, tests it, and rolls it back if the test or the reload fails. See [nginx and HAProxy](../uses/nginx-and-haproxy.md)."}
 }
 
 func (f *configDraft) readRenders(d *decoder, v value) {

@@ -60,7 +60,7 @@ func (d *decoder) root(v value) *configDraft {
 		setting{name: "services", kind: "services by name", nested: true, read: func(v value) { f.readServices(d, v) },
 			doc: "Programs on this machine that Roost starts with their first connection, and stops when they are idle. They accept connections themselves. This needs Linux."},
 		setting{name: "announced", kind: "list of rules", nested: true, read: func(v value) { f.readAnnounced(d, v) },
-			doc: "The domains that agents may announce; see [Announced services](guide/node-sources.md#announced-services). Each announced service gets a route and a pool. Without rules none is served. The routes in the file are matched first, then announced domains, then announced wildcards, and last the catch-all routes at the end of the file."},
+			doc: "The domains that agents may announce; see [Announced services](../guide/node-sources.md#announced-services). Each announced service gets a route and a pool. Without rules none is served. The routes in the file are matched first, then announced domains, then announced wildcards, and last the catch-all routes at the end of the file."},
 		setting{name: "pools", kind: "pools by name", nested: true, read: func(v value) { f.readPools(d, v) },
 			doc: "The nodes that requests go to. A pool is a set of nodes that share one table and one policy."},
 		setting{name: "state", kind: "directory, or off", nested: true, read: func(v value) { f.readState(d, v) },
@@ -75,13 +75,13 @@ func (d *decoder) root(v value) *configDraft {
 		setting{name: "watch", kind: toggleKind, def: "true", readPlain: func(v value) {
 			on, _ := d.boolean(v)
 			f.cfg.Unwatched = !on
-		}, doc: "Applies changes to this file, and to files that it names, without a reload; see [Changing files](guide/configuration.md#changing-files). With `false` they wait for `roost reload` or SIGHUP, and so do the certificate files of Roost's listeners and the users of basic auth."},
+		}, doc: "Applies changes to this file, and to files that it names, without a reload; see [Changing files](../guide/configuration.md#changing-files). With `false` they wait for `roost reload` or SIGHUP, and so do the certificate files of Roost's listeners and the users of basic auth."},
 		setting{name: "admin", kind: "off, or a block of settings", nested: true, read: func(v value) { f.admin.read(d, v, &f.cfg) },
 			doc: "Access for operators and their programs: health, readiness, metrics, and the API that the command line uses. `off` disables both the listener and the socket."},
 		setting{name: "log", kind: "a block of settings", nested: true, read: func(v value) { f.readLog(d, v) },
 			doc: "What is logged, and where. Messages for operators go to stderr."},
 		setting{name: "tracing", kind: "off, on, a URL, or a block of settings", nested: true, read: func(v value) { d.readTracing(v, &f.cfg.Tracing) },
-			doc: "Sends spans of HTTP requests to an OpenTelemetry collector; see [Traces](guide/operating.md#traces). Off by default. Settings that you leave out, or all of them with `on`, come from the `OTEL_` environment variables. `OTEL_SDK_DISABLED` and `OTEL_TRACES_EXPORTER=none` turn tracing off. The variables alone never turn it on, because platforms set them for all processes."},
+			doc: "Sends spans of HTTP requests to an OpenTelemetry collector; see [Traces](../guide/operating.md#traces). Off by default. Settings that you leave out, or all of them with `on`, come from the `OTEL_` environment variables. `OTEL_SDK_DISABLED` and `OTEL_TRACES_EXPORTER=none` turn tracing off. The variables alone never turn it on, because platforms set them for all processes."},
 		setting{name: "tls", kind: "a block of settings", nested: true, read: func(v value) { f.tlsAt = v; d.readTLS(v, &f.tls) },
 			doc: "Certificates for the listeners that have `tls: true`."},
 	)

@@ -72,9 +72,9 @@ func (r *routeDraft) settings(d *decoder) []setting {
 		http(setting{name: "redirect", kind: "a path, a URL, or a block of settings", nested: true, ifWritten: true, read: func(v value) { r.readLocation(d, v, r.pathOK) },
 			doc: "A redirect, in place of a pool. It is written like `rewrite`, or as a URL in which `{scheme}` and `{host}` are those of the request. `{scheme}://{host}/` keeps the port too."}),
 		forwarding(http(choice(d, "send_to", "", []string{"one", "all"}, []bool{false, true}, &r.rt.SendToAll,
-			"`one`, the default, sends a request to a node of its key. `all` sends each request to all nodes of the pool in turn, as a cache's PURGE or BAN needs; see [Purging caches](uses/functions-and-caches.md#purging-caches). The client gets a 200 if each node responded with a 2xx or a 404, and otherwise a 502; the headers `Roost-Nodes` and `Roost-Failed` have the counts. Nodes that are set down are skipped. A request body must fit in `retry.body`."))),
+			"`one`, the default, sends a request to a node of its key. `all` sends each request to all nodes of the pool in turn, as a cache's PURGE or BAN needs; see [Purging caches](../uses/functions-and-caches.md#purging-caches). The client gets a 200 if each node responded with a 2xx or a 404, and otherwise a 502; the headers `Roost-Nodes` and `Roost-Failed` have the counts. Nodes that are set down are skipped. A request body must fit in `retry.body`."))),
 		keyed(setting{name: "key", kind: "a key, a block of settings, a list of these, or none", def: "path", nested: true, read: func(v value) { r.key = v; r.readKeys(d, v, r.pathOK) },
-			doc: "The part of a request that selects its node; see [Keys](guide/keys.md#choosing-a-key). From a list, the first key that the request has is used. `none` means that no request has a key, so that `on_missing_key` applies to all. If other routes imply that the pool keeps sessions or conversations, the default is their cookie, or `none`. Otherwise it is the whole path, as in fnlb, because every request has one. For a route whose listeners all have `protocol: tcp`, it is the client's address."}),
+			doc: "The part of a request that selects its node; see [Keys](../guide/keys.md#choosing-a-key). From a list, the first key that the request has is used. `none` means that no request has a key, so that `on_missing_key` applies to all. If other routes imply that the pool keeps sessions or conversations, the default is their cookie, or `none`. Otherwise it is the whole path, as in fnlb, because every request has one. For a route whose listeners all have `protocol: tcp`, it is the client's address."}),
 		keyed(choice(d, "on_missing_key", "balance", []string{"balance", "reject", "client_ip", "set_cookie"}, []core.OnMissing{core.MissingBalance, core.MissingReject, core.MissingClientIP, core.MissingSetCookie}, &r.rt.OnMissing,
 			"What happens to a request without a key. `balance` sends it to the least busy of a few nodes. `reject` responds with 400. `client_ip` uses the client's address as the key. `set_cookie` sets the key's cookie to a value that names the node, which gives sticky sessions without the application's help. The default is `balance`, because a response from any node is better than none.").storeIn(&r.onMissing)),
 		keyed(setting{name: "cookie", kind: "a block of settings", nested: true, read: func(v value) { r.readCookie(d, v) },
@@ -104,7 +104,7 @@ func (r *routeDraft) compress(d *decoder) setting {
 		} else if ok {
 			r.rt.Compress = core.OverrideOff
 		}
-	}, doc: "Whether responses are compressed; see [Compression](guide/configuration.md#compression). The default is the listener's `compress`."}
+	}, doc: "Whether responses are compressed; see [Compression](../guide/configuration.md#compression). The default is the listener's `compress`."}
 }
 
 // onlyWithPool marks a setting that a route with respond or redirect cannot have.

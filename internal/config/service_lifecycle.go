@@ -23,7 +23,7 @@ func (s *serviceDraft) readySettings(d *decoder) []setting {
 			default:
 				r.HTTP = text
 			}
-		}, doc: "A path that is requested with GET until it returns a status from 200 to 399. The check is repeated while the program has clients; see [Repeated checks](uses/services.md#repeated-checks)."},
+		}, doc: "A path that is requested with GET until it returns a status from 200 to 399. The check is repeated while the program has clients; see [Repeated checks](services.md#repeated-checks)."},
 		d.command("command", &r.Command, "A command that is run until it exits with status 0. It has the service's user, directory and environment, and 5 s for each run. It reaches the program at 127.0.0.1 and the port in `$ROOST_PORT`."),
 		{name: "protocol", kind: "auto, postgres or none", words: []string{"auto", "postgres", "none"}, def: "auto", read: func(v value) {
 			switch text, ok := d.text(v); {

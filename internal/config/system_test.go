@@ -23,7 +23,7 @@ import (
 	"roost/internal/format/pki/pkitest"
 )
 
-var update = flag.Bool("update", false, "rewrite golden files and docs/SETTINGS.md")
+var update = flag.Bool("update", false, "rewrite golden files and docs/reference/settings.md")
 
 // today returns the fixed time of all tests, so that certificates with fixed dates stay valid.
 func today() time.Time { return time.Date(2026, 12, 1, 12, 0, 0, 0, time.UTC) }

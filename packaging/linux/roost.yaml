@@ -1,5 +1,5 @@
 # Roost reloads this file when it changes. 'roost check /etc/roost/roost.yaml' checks it for errors.
-# Every setting is in /usr/share/doc/roost/SETTINGS.md.
+# Every setting is in /usr/share/doc/roost/reference/settings.md.
 
 listeners:
   web: { address: ":8080" }

@@ -39,9 +39,11 @@ func (r *release) contents(p platform) []file {
 	add(r.source, "LICENSE", "LICENSE", docFolder+"copyright")
 	add(r.work, licences, licences, docFolder)
 	add(r.source, "CHANGELOG.md", "docs/", docFolder)
-	for _, folder := range []string{"", "guide/", "uses/", "dev/", "adr/"} {
+	for _, folder := range []string{"", "guide/", "uses/", "reference/", "dev/", "adr/"} {
 		add(r.source, "docs/"+folder+"*.*", "docs/"+folder, docFolder+folder)
 	}
+	// An operator's roost.yaml from a release before 0.10.0 still names this path.
+	add(r.source, "packaging/linux/SETTINGS.md.in", "docs/SETTINGS.md", docFolder+"SETTINGS.md")
 	add(r.work, "man/*.1", "man/", manFolder)
 	add(r.work, "completions/roost.bash", "completions/", "/usr/share/bash-completion/completions/roost")
 	add(r.work, "completions/_roost", "completions/", "/usr/share/zsh/site-functions/")

@@ -1,6 +1,6 @@
 package problems
 
-// Description documents one problem code. The table in docs/REFERENCE.md is generated from these, so
+// Description documents one problem code. The table in docs/reference/codes.md is generated from these, so
 // the texts are Markdown.
 type Description struct {
 	Code     string // stable: a code must never be renamed
@@ -131,7 +131,7 @@ func Catalog() []Description {
 			"A node passes its health checks, but serves its keys worse than the other nodes do. It gets fewer keys until it recovers; sessions and rooms stay.",
 			"Check its program and its machine."},
 		{"requests_failing", "warn; error from 50 %",
-			"Over 1 % of a pool's requests, and at least 3, [failed](guide/operating.md#failed-requests) in the last 10 s. " +
+			"Over 1 % of a pool's requests, and at least 3, [failed](monitoring.md#failed-requests) in the last 10 s. " +
 				"It stays a warning while most clients remain connected and a failed node explains the failures.",
 			"Find the reason in the access log. If a node is named without a key, drain it."},
 		{"source_failing", "warn",
@@ -147,7 +147,7 @@ func Catalog() []Description {
 			"The cluster has no leader, so tables cannot change.",
 			"Check the shared store and the network."},
 		{"pair_alone", "warn",
-			"One of [two balancers](guide/clusters.md#two-balancers) is unreachable.",
+			"One of [two balancers](../guide/clusters.md#two-balancers) is unreachable.",
 			"Give it the current configuration, and start it. If it is gone for good, run `roost members forget NAME`."},
 		{"strict_pair", "warn",
 			"A pool has `owner: strict`, and there are two voters without a shared store. Its clients are refused if the one that breaks ties fails.",

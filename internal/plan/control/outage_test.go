@@ -64,7 +64,7 @@ type guideRow struct {
 
 // guideRows returns the rows of the table that has this many results for each fault.
 func guideRows(t *testing.T, results, least int) (rows []guideRow) {
-	guide, err := os.ReadFile("../../../docs/guide/health.md")
+	guide, err := os.ReadFile("../../../docs/reference/failures.md")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // A Promise must hold in every scene. Its check observes the clients, the nodes and the status, and knows no rule of Roost
-// beyond the table in docs/guide/health.md.
+// beyond the table in docs/reference/failures.md.
 type Promise string
 
 const (

@@ -11,7 +11,7 @@ import (
 	"roost/internal/core/mono"
 )
 
-// The rule, whose test is the table in docs/guide/health.md:
+// The rule, whose test is the table in docs/reference/failures.md:
 //
 //  1. A refusal comes from the node's own machine, and counts at once.
 //  2. Silence or a hang counts once it has lasted for minSilence, and the node has missed a check that began after another

@@ -3,5 +3,5 @@
 // A [History] records the attempts of one request, and [History.Next] returns the next step and its reason. The
 // rules are in next.go. Package pick chooses the node of each attempt, and asks the history which nodes to avoid.
 //
-// The table in docs/guide/health.md states the rules for users, and a test checks each of its cells.
+// The table in docs/reference/failures.md states the rules for users, and a test checks each of its cells.
 package retry

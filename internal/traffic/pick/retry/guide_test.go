@@ -24,7 +24,7 @@ var guideRows = map[string][]string{
 }
 
 func TestTableOfTheGuideHolds(t *testing.T) {
-	page, err := os.ReadFile("../../../../docs/guide/health.md")
+	page, err := os.ReadFile("../../../../docs/reference/failures.md")
 	if err != nil {
 		t.Fatal(err)
 	}
