@@ -58,8 +58,9 @@ func runPage(t *testing.T, page string, env ...string) []commandBlock {
 	return blocks
 }
 
-// readOnlyCommands matches a block that changes nothing, and so can be repeated.
-var readOnlyCommands = regexp.MustCompile(`^((curl .*|ask \d+|roost (nodes|(status|members|explain|keys where).*))\n)+$`)
+// readOnlyCommands matches a block that changes nothing, and so can be repeated. The tutorial's "ask" is not among them, because
+// its output must be right when the page is pasted.
+var readOnlyCommands = regexp.MustCompile(`^((curl .*|roost (nodes|(status|members|explain|keys where).*))\n)+$`)
 
 // commandBlock is a block of commands, and the output that the page shows for it.
 type commandBlock struct {
