@@ -64,7 +64,7 @@
 // one or two faults of allFaults for up to 25 s, while an operator edits nodes and pins through any
 // balancer. The checks use only client traffic, the API and the log:
 //
-//   - No request or change fails, unless the failure table in docs/guide/clusters.md allows it. Keys
+//   - No request or change fails, unless the failure table in docs/reference/clusters.md allows it. Keys
 //     that have no reason to move stay on their nodes, and no balancer panics.
 //   - No session or tenant moves when balancers are cut off from all nodes, or when a node is silent
 //     for 2 s. A tenant also waits for its node during the grace time.

@@ -230,5 +230,5 @@ func (c *faultCluster) leaks() string {
 	return ""
 }
 
-// agreementTime is the time in which docs/guide/clusters.md promises agreement after a repair.
+// agreementTime is the time in which docs/reference/clusters.md promises agreement after a repair.
 const agreementTime = 10 * time.Second

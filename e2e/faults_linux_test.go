@@ -20,7 +20,7 @@ import (
 //	faults_traffic_linux_test.go  the clients, and the failures that the documentation allows
 //	faults_edits_linux_test.go    the operator
 //	faults_checks_linux_test.go   the conditions that must hold after a repair
-//	faults_scripts_linux_test.go  fixed scenarios for the failure table of docs/guide/clusters.md
+//	faults_scripts_linux_test.go  fixed scenarios for the failure table of docs/reference/clusters.md
 var (
 	faultSeed   = flag.Uint64("faults.seed", 0, "the `seed` of the fault test; default: the short run of CI")
 	faultStores = flag.String("faults.stores", "gossip,etcd,postgres", "with -faults.seed: the `stores` to test")

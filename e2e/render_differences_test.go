@@ -41,7 +41,7 @@ type comparedRequest struct {
 	name, head, body string
 	from             string            // default 127.0.0.1, which is not trusted
 	want             string            // a part of Roost's result
-	differs          map[string]string // by program: the words in nginx-and-haproxy.md and in its file that name the difference
+	differs          map[string]string // by program: the words in render.md and in its file that name the difference
 }
 
 func comparedRequests() []comparedRequest {
@@ -196,7 +196,7 @@ func TestRenderedFilesDifferFromRoostOnlyAsDocumented(t *testing.T) {
 				case (got != results[q.name]) != (words != ""):
 					t.Errorf("%s: %s responded %q, and Roost %q; want a difference if and only if one is documented (here: %q)", q.name, name, got, results[q.name], words)
 				case !strings.Contains(string(file), words) || !strings.Contains(strings.ReplaceAll(string(manual), "`", ""), words):
-					t.Errorf("%s: %q is missing in the file or in nginx-and-haproxy.md", q.name, words)
+					t.Errorf("%s: %q is missing in the file or in render.md", q.name, words)
 				}
 			}
 		})

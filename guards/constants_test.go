@@ -21,12 +21,16 @@ import (
 func TestConstantsInTheManualMatchTheCode(t *testing.T) {
 	tagged := regexp.MustCompile(`([0-9][0-9,./]*(?: [A-Za-z%]+)?) ?<!-- ([a-z0-9/]+): (.+?) -->`)
 	anyTag := regexp.MustCompile(`<!-- [a-z0-9/]+: `)
+	generatorMark := regexp.MustCompile(`^<!-- \w+: made by `)
 	code := declarations{files: token.NewFileSet(), packages: map[string]*types.Package{}}
 	pages, _ := filepath.Glob("docs/reference/*.md") // the pattern is valid
 	checked := 0
 	for _, page := range pages {
 		inConstants := false
 		for line := range strings.SplitSeq(prose(t, page), "\n") {
+			if generatorMark.MatchString(line) {
+				continue
+			}
 			figures := tagged.FindAllStringSubmatch(line, -1)
 			isRow := inConstants && strings.HasPrefix(line, "|") && !strings.HasPrefix(line, "| ---")
 			if len(figures) != len(anyTag.FindAllString(line, -1)) || (isRow && len(figures) == 0) {

@@ -70,7 +70,7 @@ func notPerRequest() []exemption {
 	}...)
 }
 
-// notRendered is common to nginx and HAProxy. docs/uses/nginx-and-haproxy.md lists those that users can write.
+// notRendered is common to nginx and HAProxy. docs/reference/render.md lists those that users can write.
 func notRendered() []exemption {
 	return append(notPerRequest(), []exemption{
 		{reason: "Roost orders the certificates, and deploy passes their files", paths: "Listeners.TLS.ACME.*"},

@@ -8,7 +8,7 @@ import (
 	"roost/internal/core/mono"
 )
 
-// A group may change its owner only for a cause that docs/uses/devices.md lists. The checker records each
+// A group may change its owner only for a cause that docs/reference/rooms.md lists. The checker records each
 // node's history independently, and compares every snapshot of every balancer with its predecessor.
 
 const (

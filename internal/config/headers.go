@@ -17,7 +17,7 @@ const maxHeaderRules = 64
 
 // headerRules declares request_headers or response_headers. r is nil for a listener.
 func (d *decoder) headerRules(name string, into *[]core.HeaderRule, r *routeDraft, pathOK *bool, doc string) setting {
-	doc += " A text sets a header, an empty text removes it, and `+Name` adds one beside those with the same name. Values take the braces of [keys](../guide/keys.md#choosing-a-key), `{request_id}` and `{scheme}`. A list uses its first value that the request has. A rule for `X-Name` also removes `X_Name` and `X.Name`, because many servers treat them as one."
+	doc += " A text sets a header, an empty text removes it, and `+Name` adds one beside those with the same name. Values take the braces of [keys](keys.md#sources-of-keys), `{request_id}` and `{scheme}`. A list uses its first value that the request has. A rule for `X-Name` also removes `X_Name` and `X.Name`, because many servers treat them as one."
 	return setting{name: name, kind: "values by name", doc: doc, read: func(v value) {
 		d.eachEntry(v, "NAME", maxHeaderRules, func(key, v value) {
 			rule, err := route.ParseHeaderRule(key.n.Value)

@@ -10,7 +10,7 @@
 //
 // # Terms
 //
-// docs/guide/keys.md defines the basic terms, such as key, pool, node and home. The code also uses
+// docs/reference/glossary.md defines the basic terms, such as key, pool, node and home. The code also uses
 // these:
 //
 //	slot       a fixed range of key hashes that have the same homes
