@@ -11,17 +11,34 @@ import (
 	"roost/internal/core"
 )
 
-// playOutage lets the nodes of each letter fail for a time, and return one after the other, with node a last. It
+// behavior describes how a node responds to its checks and to its clients.
+type behavior struct {
+	check    core.ProbeResult
+	responds bool        // it gets requests, and responds to them
+	result   core.Result // of those requests
+}
+
+var (
+	servesRequests = behavior{check: checkPasses, responds: true, result: core.Succeeded}
+	getsNoRequests = behavior{check: checkPasses}
+)
+
+// playOutage lets the nodes behave as in a row, and then recover one after the other, with node a last. It
 // reports whether any snapshot let another node take the keys of a, and whether its connections were closed.
-func playOutage(s *stage, nodes string, fault core.ProbeResult, lasts time.Duration) (moved, closed bool) {
-	results := map[rune]core.ProbeResult{'a': checkPasses, 'b': checkPasses, 'c': checkPasses}
+func playOutage(s *stage, row outageRow) (moved, closed bool) {
+	nodes := map[rune]behavior{'a': servesRequests, 'b': servesRequests, 'c': servesRequests}
 	play := func(d time.Duration) {
 		for range d / time.Second {
 			for _, id := range "abc" {
-				s.deliverCheck(core.NodeID(id), results[id])
+				s.deliverCheck(core.NodeID(id), nodes[id].check)
 			}
-			for range time.Second / tickEvery {
-				s.run(tickEvery)
+			for tick := range int(time.Second / tickEvery) {
+				// Each node responds in a tick of its own.
+				if id := 'a' + rune(tick); nodes[id].responds {
+					s.respond(string(id), nodes[id].result)
+				} else {
+					s.run(tickEvery)
+				}
 				a, b := s.node("a"), s.node("b")
 				if s.pool().HasOwners() {
 					moved = moved || (!a.MayOwn && b.MayOwn)
@@ -33,15 +50,15 @@ func playOutage(s *stage, nodes string, fault core.ProbeResult, lasts time.Durat
 		}
 	}
 	play(time.Second)
-	for _, id := range nodes {
-		results[id] = fault
+	nodes = map[rune]behavior{'a': row.node, 'b': row.others, 'c': row.others}
+	play(row.lasts)
+	if row.allFail {
+		for _, id := range "bc" {
+			nodes[id] = servesRequests
+			play(4 * time.Second)
+		}
 	}
-	play(lasts)
-	for _, id := range nodes[1:] {
-		results[id] = checkPasses
-		play(4 * time.Second)
-	}
-	results['a'] = checkPasses
+	nodes['a'] = servesRequests
 	play(5 * time.Second)
 	return moved, closed
 }
@@ -53,59 +70,70 @@ func withDefaultTimes(p *core.Pool) {
 	p.Settings.Moves.Grace = 30 * time.Second
 }
 
-// guideRow is a row of a table in the guide.
-type guideRow struct {
-	text    string
-	fault   core.ProbeResult
-	nodes   string
-	lasts   time.Duration
-	results []string
+func withDefaultEjection(p *core.Pool) {
+	p.Health.Burst = 5
+	p.Health.Eject = 10 * time.Second
 }
 
-// guideRows returns the rows of the table that has this many results for each fault.
-func guideRows(t *testing.T, results, least int) (rows []guideRow) {
-	guide, err := os.ReadFile("../../../docs/reference/failures.md")
+// outageRow is a row of a table in docs/reference/failures.md.
+type outageRow struct {
+	text         string
+	node, others behavior
+	allFail      bool
+	lasts        time.Duration
+	results      []string
+}
+
+// outageRows returns the rows of the table that has this many results for each fault.
+func outageRows(t *testing.T, results, least int) (rows []outageRow) {
+	page, err := os.ReadFile("../../../docs/reference/failures.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	faults := map[string]core.ProbeResult{"refuses connections": {MachineAnswered: true, NotListening: true, Reason: "refused"}, "is silent": checkTimesOut,
-		"hangs": {Connected: true, Reason: "timeout"}, "fails its check": checkGets404}
-	failing := map[string]string{"work": "a", "do the same": "abc"}
+	faults := map[string]behavior{
+		"refuses connections":               {check: core.ProbeResult{MachineAnswered: true, NotListening: true, Reason: "refused"}},
+		"is silent":                         {check: checkTimesOut},
+		"hangs":                             {check: core.ProbeResult{Connected: true, Reason: "timeout"}},
+		"fails only its check":              {check: checkGets404, responds: true, result: core.Succeeded},
+		"fails its check and every request": {check: checkGets404, responds: true, result: core.Failed},
+		"passes its check but fails every request": {check: checkPasses, responds: true, result: core.Failed},
+	}
 	pattern := `(?m)^\| ([a-z ]+) \| ([a-z ]+) \| (\d+) s \|` + strings.Repeat(` (stay|move|close|time out) \|`, results) + "$"
-	for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(string(guide), -1) {
+	for _, match := range regexp.MustCompile(pattern).FindAllStringSubmatch(string(page), -1) {
 		lasts, err := time.ParseDuration(match[3] + "s")
-		row := guideRow{text: match[0], fault: faults[match[1]], nodes: failing[match[2]], lasts: lasts, results: match[4:]}
-		if err != nil || row.fault.Reason == "" || row.nodes == "" {
-			t.Fatalf("cannot play the row %s", row.text)
+		fault, isFault := faults[match[1]]
+		others, areOthers := map[string]behavior{"work": servesRequests, "get no requests": getsNoRequests, "do the same": fault}[match[2]]
+		if err != nil || !isFault || !areOthers {
+			t.Fatalf("cannot play the row %s", match[0])
 		}
-		rows = append(rows, row)
+		rows = append(rows, outageRow{text: match[0], node: fault, others: others, allFail: match[2] == "do the same", lasts: lasts, results: match[4:]})
 	}
 	if len(rows) < least {
-		t.Fatalf("the guide's table has %d rows, want at least %d", len(rows), least)
+		t.Fatalf("the table has %d rows, want at least %d", len(rows), least)
 	}
 	return rows
 }
 
 func TestFailingNodeKeepsTheSessionsThatTheGuidePromises(t *testing.T) {
-	for _, row := range guideRows(t, 2, 9) {
-		s := standalone(t, cacheConfig("abc", withSessions, withDefaultTimes))
-		moved, closed := playOutage(s, row.nodes, row.fault, row.lasts)
+	for _, row := range outageRows(t, 2, 15) {
+		s := standalone(t, cacheConfig("abc", withSessions, withDefaultTimes, withDefaultEjection))
+		moved, closed := playOutage(s, row)
 		s.want(row.text+": sessions moved", moved, row.results[0] == "move")
 		s.want(row.text+": connections closed", closed, row.results[1] == "close")
 	}
 }
 
 func TestFailingNodeKeepsTheRoomsThatTheGuidePromises(t *testing.T) {
-	for _, row := range guideRows(t, 3, 12) {
+	for _, row := range outageRows(t, 3, 15) {
 		for column, kind := range []string{"plain requests", "connections that have ended", "open connections"} {
-			s := standalone(t, roomsConfig("abc", withGrace, withDefaultTimes))
+			s := standalone(t, roomsConfig("abc", withGrace, withDefaultTimes, withDefaultEjection))
 			if kind != "plain requests" {
 				s.openRooms()
 			}
 			if kind == "open connections" {
 				s.node("a").Live.Conns.Store(1)
 			}
-			moved, _ := playOutage(s, row.nodes, row.fault, row.lasts)
+			moved, _ := playOutage(s, row)
 			if want := row.results[column] == "move"; moved != want {
 				t.Errorf("%s: rooms with %s have moved: %v, want %v", row.text, kind, moved, want)
 			}

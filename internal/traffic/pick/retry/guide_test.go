@@ -10,12 +10,12 @@ import (
 	"roost/internal/traffic/pick/retry"
 )
 
-// guideRows gives the outcomes for each row of the guide's table, by the start of its first cell.
+// guideRows gives the outcomes for each row of the table in docs/reference/failures.md, by the start of its first cell.
 var guideRows = map[string][]string{
 	"the connection is refused or times out, or TLS fails": {"refused", "silent", "tls"},
 	"the node's machine does not acknowledge":              {"unacked"},
 	"the connection breaks before the response":            {"drop", "stale"},
-	"the machine dies while the request waits":             {"died"},
+	"the machine falls silent while the request waits":     {"died"},
 	"no response within":                                   {"timeout"},
 	"503 with `Retry-After`":                               {"busy"},
 	"any other status":                                     {"200", "500", "503"},
@@ -58,7 +58,7 @@ func checkCell(t *testing.T, cell, outcome string, idempotent bool) {
 		r.Replay.Idempotent = idempotent
 		if result == "waits" { // the engine ends the attempt only if the request may be sent again
 			if _, forbidden := retry.ForbidsResend(r.Pool, r.Replay, true); !forbidden {
-				t.Errorf("%s, idempotent %t: the request may be sent again, but the guide has %q", outcome, idempotent, statement)
+				t.Errorf("%s, idempotent %t: the request may be sent again, but the table has %q", outcome, idempotent, statement)
 			}
 			continue
 		}
@@ -73,7 +73,7 @@ func checkCell(t *testing.T, cell, outcome string, idempotent bool) {
 		}
 		want, known := steps[result]
 		if got, reason := r.attempt(0, outcome); got != want || !known {
-			t.Errorf("%s, idempotent %t: step %d for reason %d, but the guide has %q", outcome, idempotent, got, reason, statement)
+			t.Errorf("%s, idempotent %t: step %d for reason %d, but the table has %q", outcome, idempotent, got, reason, statement)
 		}
 	}
 }
