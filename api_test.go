@@ -28,12 +28,12 @@ import (
 
 func TestAPIIsCompatibleWithReleases(t *testing.T) {
 	now := listAPI(t, ".")
-	upgrading := readFile(t, "docs/upgrading.md")
+	upgradeSteps := readFile(t, "docs/reference/earlier-releases.md")
 	for _, number := range releasetest.All() {
 		was := listAPI(t, releasetest.Source(t, number))
 		for _, name := range brokenNames(was, now) {
 			// The second release broke two declarations, before there was a guard.
-			if number != releasetest.First || !strings.Contains(upgrading, "`"+strings.Fields(name)[0]+"`") {
+			if number != releasetest.First || !strings.Contains(upgradeSteps, "`"+strings.Fields(name)[0]+"`") {
 				t.Errorf("%s is %q, but programs for release %s expect %q", name, now[name], number, was[name])
 			}
 		}
