@@ -62,7 +62,7 @@ var (
 		"./internal/format/textfile", "./internal/plan/health", "./internal/plan/edits/intent", "./internal/plan/loads",
 		"./internal/plan/tables/moves", "./internal/plan/tables/place", "./internal/plan/tables/preview", "./internal/render",
 		"./internal/services/lifecycle", "./internal/traffic/engine/conncount", "./internal/traffic/protocol/h1", "./internal/traffic/protocol/h2",
-		"./internal/traffic/auth/jwt", "./internal/traffic/protocol/mqtt", "./internal/traffic/protocol/redirect", "./internal/traffic/route", "./internal/config/unreachable"}
+		"./internal/traffic/protocol/mqtt", "./internal/traffic/protocol/redirect", "./internal/traffic/route", "./internal/config/unreachable"}
 
 	// sequentialTests are the same for single tests of other packages: each runs in one goroutine.
 	sequentialTests = map[string][]string{
