@@ -72,6 +72,23 @@ func (v *keepsVisitor) logIn(balancers []*member, i int) {
 	v.visit(balancers[(i+1)%len(balancers)], "page")
 }
 
+// begin sends the first two requests of a new key, through the ith balancer and the next. Balancers ask each other about sessions
+// but not about conversations, whose turns are seconds apart. So the second turn waits until its balancer has been told of the first.
+func (v *keepsVisitor) begin(balancers []*member, i int) {
+	next := balancers[(i+1)%len(balancers)]
+	v.visit(balancers[i%len(balancers)], "login")
+	if v.pool.keeps == "conversations" {
+		v.awaitRemembered(next)
+	}
+	v.visit(next, "page")
+}
+
+func (v *keepsVisitor) awaitRemembered(m *member) {
+	waittest.For(v.pool.site.t, fmt.Sprintf("%s remembers %s", m.name, v.key), func() bool {
+		return v.pool.where(m, v.key).Remembered.State == "remembered"
+	})
+}
+
 func (v *keepsVisitor) request(ctx context.Context, m *member, page string) *http.Request {
 	req, _ := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+m.web+"/"+v.pool.name+"/"+page, nil) // the URL is valid
 	req.Header.Set("X-Key", v.key)

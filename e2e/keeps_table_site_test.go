@@ -116,7 +116,7 @@ func (s *keepsSite) startConversations() {
 	for _, v := range p.visitors {
 		v.settle()
 		for _, m := range s.balancers {
-			waittest.For(s.t, fmt.Sprintf("%s remembers %s", m.name, v.key), func() bool { return p.where(m, v.key).Remembered.State == "remembered" })
+			v.awaitRemembered(m)
 		}
 	}
 }
@@ -163,7 +163,7 @@ func (s *keepsSite) finish() {
 		wanted := s.nodes[addedNode] != nil
 		for i := 0; i < keepsKeys/2 || (wanted && i < 10*keepsKeys); i++ {
 			v := p.newVisitor(fmt.Sprint("new-", i))
-			v.logIn(s.balancers, i)
+			v.begin(s.balancers, i)
 			p.newcomers = append(p.newcomers, v)
 			wanted = wanted && !pathIs(v.path(), addedNode)
 		}
