@@ -10,9 +10,9 @@ import (
 const (
 	// GzipLevel gives about the sizes of zlib's level 5.
 	GzipLevel = 5
-	// maxFastPiece is the size of the largest piece that gets zstd's fastest level. Up to that size, web content
-	// grows by 2 to 6 % against the default level, and beyond it by more.
-	maxFastPiece = 64 << 10
+	// maxFastPiece is the size of the largest piece that gets zstd's fastest level. Up to that size, HTML, CSS,
+	// JavaScript and JSON grow by 2 to 5 % against the default level, and SVG by up to 7 %. Larger JavaScript and JSON would grow by 6 to 10 %.
+	maxFastPiece = 8 << 10
 	// EncoderSize is roughly the memory of an Encoder that has used both codings.
 	EncoderSize = 3 << 20
 )
