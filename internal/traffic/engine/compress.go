@@ -262,7 +262,8 @@ func (l *loop) mayEncodeHere(c *compression) bool {
 	case !c.Last:
 		return false
 	case c.IsShort():
-		return true
+		// Many short pieces in one turn delay the loop's other requests. With a single loop, a worker would take the same CPU.
+		return !l.manyEvents || l.engine.opts.Loops == 1
 	case l.manyEvents || !c.SuitsIdleLoop() || l.now < l.nextIdleEncode:
 		return false
 	}

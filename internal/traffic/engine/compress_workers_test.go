@@ -255,6 +255,16 @@ func testTinyMessages(t *testing.T, coding string) {
 	}
 }
 
+func TestBusyLoopEncodesShortPiecesOnlyIfItIsTheOnlyLoop(t *testing.T) {
+	c := &compression{Job: workers.Job{Stream: compress.Stream{Coding: compress.Zstd}, Piece: &buffer.Buffer{B: make([]byte, 3<<10)}, Last: true}}
+	for loops, want := range map[int]bool{1: true, 2: false} {
+		l := &loop{engine: &Engine{opts: Options{Loops: loops}}, manyEvents: true}
+		if got := l.mayEncodeHere(c); got != want {
+			t.Errorf("with %d loops, mayEncodeHere = %t, want %t", loops, got, want)
+		}
+	}
+}
+
 func TestLoopEncodesLongerPiecesOnlyRarelyAndWhileIdle(t *testing.T) {
 	l := &loop{}
 	for i, step := range []struct {
@@ -263,7 +273,7 @@ func TestLoopEncodesLongerPiecesOnlyRarelyAndWhileIdle(t *testing.T) {
 		last, busy bool
 		want       bool
 	}{
-		{0, 3 << 10, true, true, true},
+		{0, 3 << 10, true, false, true},
 		{0, 3 << 10, false, false, false},
 		{0, 30 << 10, true, true, false},
 		{0, 100 << 10, true, false, false},

@@ -27,8 +27,8 @@ const (
 	BacklogPerWorker = 8 << 20
 	// MinQueuedPiece is the least that a piece counts as, which bounds the number of queued pieces.
 	MinQueuedPiece = 16 << 10
-	// shortZstd and shortGzip are the sizes of pieces that take about 10 µs to encode. With twice as much, the other
-	// requests of a busy loop would wait longer than with a worker.
+	// shortZstd and shortGzip are the sizes of pieces that take about 10 µs to encode, which is about the cost of
+	// passing them to a worker.
 	shortZstd = 4 << 10
 	shortGzip = 2 << 10
 	// idleFactor times as much is acceptable for a loop that has nothing else to do.
@@ -100,7 +100,7 @@ func (p *Pool) startWorkers() {
 	}
 }
 
-// IsShort reports whether a busy loop may encode the piece of job itself.
+// IsShort reports whether encoding the piece of job costs about as little as passing it to a worker.
 func (job *Job) IsShort() bool { return len(job.Piece.B) <= job.shortSize() }
 
 // SuitsIdleLoop reports whether a loop may encode the piece of job itself while it has no other work.
