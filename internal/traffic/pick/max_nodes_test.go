@@ -3,9 +3,13 @@ package pick_test
 import (
 	"maps"
 	"slices"
+	"strings"
 	"testing"
+	"time"
 
 	"roost/internal/core"
+	"roost/internal/core/keyload"
+	"roost/internal/core/mono"
 	"roost/internal/plan/tables/place"
 	"roost/internal/testkit/budgettest"
 	"roost/internal/traffic/pick"
@@ -149,6 +153,169 @@ func TestKeyTriesUnhealthyNodesIfNoneIsInService(t *testing.T) {
 	begin(t, p, k, &pick.Request{}, o[0], core.WhyLastResort)
 }
 
+// unspreadPool is like limitedPool, but no key is hot or confined.
+func unspreadPool(t testing.TB, most int, pins ...core.PinIntent) (*core.PoolView, *core.Key, []core.NodeRef) {
+	p, k, o := limitedPool(t, most, pins...)
+	p.Settings.NoSpread = true
+	return p, k, o
+}
+
+// setNodes gives the first nodes of an order the named conditions. The hard limit of p becomes 100.
+func setNodes(p *core.PoolView, k *core.Key, o []core.NodeRef, conditions ...string) {
+	p.Settings.MaxInFlight = 100
+	for i, condition := range conditions {
+		n := &p.Nodes[o[i]]
+		switch condition {
+		case "idle":
+		case "busy": // above its load limit
+			load(p, o[i], 50)
+		case "busier":
+			load(p, o[i], 60)
+		case "full":
+			load(p, o[i], 100)
+		case "pausing":
+			n.Paced = true
+			n.Live.PacedUntil.Store(now + 1)
+		case "avoiding":
+			n.Avoids[0] = keyload.Tag(k.Hash)
+		default:
+			panic("unknown condition " + condition)
+		}
+	}
+	p.Seal()
+}
+
+func TestChoiceAmongMaxNodesAndItsReason(t *testing.T) {
+	for _, c := range []struct {
+		nodes []string // the first three are homes
+		want  int
+		why   core.Why
+	}{
+		{[]string{"busy", "idle", "idle", "idle"}, 1, core.WhyNextHome},
+		{[]string{"full", "avoiding", "avoiding", "idle"}, 3, core.WhySpill},
+		{[]string{"busy", "avoiding", "avoiding", "idle"}, 3, core.WhySpill},
+		{[]string{"avoiding", "avoiding", "avoiding", "idle"}, 3, core.WhySuccessor},
+		{[]string{"pausing", "pausing", "pausing", "full", "idle"}, 4, core.WhySuccessor},
+		{[]string{"pausing", "pausing", "pausing", "busy", "idle"}, 4, core.WhySuccessor},
+		{[]string{"busy", "pausing", "pausing", "full", "idle"}, 4, core.WhySpill},
+		{[]string{"busier", "busy", "full"}, 1, core.WhyLeast},
+		{[]string{"pausing", "busy"}, 1, core.WhyLeast},
+		{[]string{"pausing"}, 0, core.WhyLeast},
+	} {
+		t.Run(strings.Join(c.nodes, ","), func(t *testing.T) {
+			p, k, o := unspreadPool(t, len(c.nodes))
+			setNodes(p, k, o, c.nodes...)
+			begin(t, p, k, &pick.Request{}, o[c.want], c.why)
+		})
+	}
+}
+
+func TestKeyWaitsForAFullNodeRatherThanHurryAPacedOne(t *testing.T) {
+	p, k, o := unspreadPool(t, 2)
+	setNodes(p, k, o, "pausing", "full")
+	refused(t, p, k, &pick.Request{}, core.PoolFull)
+}
+
+func TestPinIsTheReasonForABusyPinnedNode(t *testing.T) {
+	p, k, o := unspreadPool(t, 3, core.PinIntent{Key: "k", Nodes: []core.NodeID{"n001"}})
+	setNodes(p, k, o, "busy")
+	begin(t, p, k, &pick.Request{}, o[0], core.WhyPin)
+}
+
+func TestKeyWithoutAGoodResponseStaysOnItsHomesWithinMaxNodes(t *testing.T) {
+	p, k, o := limitedPool(t, 6)
+	var attempts []core.Attempt
+	for range 300 {
+		a, _ := pick.Begin(p, k, &pick.Request{}, 1, now)
+		attempts = append(attempts, a)
+	}
+	wantNodes(t, "with 300 unanswered requests", attempts, o[:shared.Homes]...)
+}
+
+func TestKeyWithoutAGoodResponseLeavesFullHomesWithinMaxNodes(t *testing.T) {
+	p, k, o := limitedPool(t, 6)
+	p.Settings.MaxInFlight = 1
+	for _, ref := range o[:6] {
+		if a, obstacle := pick.Begin(p, k, &pick.Request{}, 1, now); obstacle != core.NoObstacle || a.Node != ref {
+			t.Fatalf("Begin() = node %d, obstacle %v; want node %d", a.Node, obstacle, ref)
+		}
+	}
+	refused(t, p, k, &pick.Request{}, core.PoolFull)
+}
+
+func TestHotKeyPassesANodeOfItsSetThatCannotServeIt(t *testing.T) {
+	for _, condition := range []string{"avoiding", "pausing"} {
+		p, k, o := limitedPool(t, 3)
+		setNodes(p, k, o, "idle", condition)
+		wantNodes(t, "while its second node is "+condition, open(t, p, k, 60), o[0], o[2])
+	}
+}
+
+func TestHotKeyPassesBusyHomesOnlyIfItsSetHasMoreNodes(t *testing.T) {
+	for most, want := range map[int]struct {
+		position int
+		why      core.Why
+	}{
+		2: {1, core.WhyHot},
+		3: {2, core.WhyNextHome},
+	} {
+		p, k, o := limitedPool(t, most)
+		open(t, p, k, core.DefaultWalkFloor) // the next request gets two homes
+		setNodes(p, k, o, "busier", "busy")
+		begin(t, p, k, &pick.Request{}, o[want.position], want.why)
+	}
+}
+
+func TestKeyIsHeldBackOnlyIfMoreNodesWouldHelp(t *testing.T) {
+	for _, c := range []struct {
+		name        string
+		most        int
+		pins        []core.PinIntent
+		concurrency core.Concurrency
+		requests    int
+		nodes       []string
+		want        bool
+	}{
+		{name: "hot", most: 2, requests: 12, want: true},
+		{name: "hot, but one node has spare concurrency", most: 2, concurrency: 10, requests: 12},
+		{name: "hot, but its first node has spare concurrency", most: 2, concurrency: 20, requests: 12, nodes: []string{"idle", "busy"}},
+		{name: "hot, but pinned", most: 2, pins: []core.PinIntent{{Key: "k", Homes: 4}}, requests: 17},
+		{name: "hot on all nodes", most: 16, requests: 600},
+		{name: "busy nodes", most: 2, nodes: []string{"busy", "busy"}, want: true},
+		{name: "one busy node", most: 2, nodes: []string{"idle", "busy"}},
+		{name: "all nodes of the pool are full", most: 16, nodes: slices.Repeat([]string{"full"}, 16)},
+	} {
+		p, k, o := limitedPool(t, c.most, c.pins...)
+		p.Settings.Concurrency = c.concurrency
+		open(t, p, k, c.requests)
+		setNodes(p, k, o, c.nodes...)
+		if got := pick.IsHeldBack(p, k.Hash, now); got != c.want {
+			t.Errorf("%s: IsHeldBack() = %t, want %t", c.name, got, c.want)
+		}
+	}
+}
+
+func TestBusyResponseIsRetriedOnTheOtherNodeOfTheSet(t *testing.T) {
+	busy := core.Outcome{Stage: core.StageHead, Status: 503, Busy: true, Sent: true}
+	for _, otherRefuses := range []bool{false, true} {
+		p, k, o := limitedPool(t, 2)
+		if otherRefuses {
+			a := pick.BeginAt(p, o[1], &pick.Request{})
+			pick.Finish(p, &a, &busy, core.Replay{}, &pick.Request{}, now)
+		}
+		var r pick.Request
+		a := begin(t, p, k, &r, o[0], core.WhyHome)
+		p.Live.Budget.Tenths.Store(0)
+		if step := pick.Finish(p, &a, &busy, replays[get], &r, now); step != core.StepRetry {
+			t.Fatalf("Finish() = %v, want a retry", step)
+		}
+		if isCharged := p.Live.Budget.Tenths.Load() < 0; isCharged != otherRefuses {
+			t.Errorf("the other node refuses: %t; the retry is charged: %t; want both equal", otherRefuses, isCharged)
+		}
+		begin(t, p, k, &r, o[1], core.WhyRetry)
+	}
+}
+
 func TestChoiceWithinMaxNodesDoesNotAllocate(t *testing.T) {
 	if budgettest.Delegate(t) {
 		return
@@ -185,6 +352,28 @@ func TestAutoConcurrencyHoldsAKeyUntilAHomeIsStrained(t *testing.T) {
 		got := nodesOf(open(t, p, k, 8))
 		if asWithout := maps.Equal(got, nodesOf(open(t, plain, k, 8))); asWithout != c.spreads || (len(got) > 1) != c.spreads {
 			t.Errorf("after a %s, requests by node = %v; want them spread as without concurrency: %t", name, got, c.spreads)
+		}
+	}
+}
+
+func TestStrainSuspendsOnlyAnAssumedConcurrency(t *testing.T) {
+	busy := core.Outcome{Stage: core.StageHead, Status: 503, Busy: true}
+	for _, c := range []struct {
+		name        string
+		concurrency core.Concurrency
+		age         time.Duration // of the refusal
+		want        int64
+	}{
+		{"auto", core.AutoConcurrency, 9 * time.Second, core.DefaultWalkFloor},
+		{"auto, after the refusal has faded", core.AutoConcurrency, 10 * time.Second, 8},
+		{"stated", 8, 0, 8},
+	} {
+		p, k, o := limitedPool(t, 0)
+		p.Settings.Concurrency = c.concurrency
+		a := begin(t, p, k, &pick.Request{}, o[0], core.WhyHome)
+		pick.Finish(p, &a, &busy, core.Replay{}, &pick.Request{}, now)
+		if got := pick.Limit(p, &p.Nodes[o[1]], k.Hash, mono.Time(now).Add(c.age)); got != c.want {
+			t.Errorf("%s: Limit() = %d, want %d", c.name, got, c.want)
 		}
 	}
 }

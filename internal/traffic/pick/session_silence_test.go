@@ -56,6 +56,52 @@ func TestSessionThatAvoidedARefusingNodeStaysOnItsNewOne(t *testing.T) {
 	}
 }
 
+func TestOnlySilenceLetsARequestReturnToTheNodeOfANewSession(t *testing.T) {
+	silence := core.Outcome{Stage: core.StageConnect, Fault: core.FaultConnect}
+	refusal := core.Outcome{Stage: core.StageConnect, Fault: core.FaultRefused}
+	for _, c := range []struct {
+		name     string
+		failures []core.Outcome
+		joins    bool
+	}{
+		{"silence", []core.Outcome{silence}, true},
+		{"silence twice", []core.Outcome{silence, silence}, true},
+		{"a refusal", []core.Outcome{refusal}, false},
+		{"a refusal, then silence", []core.Outcome{refusal, silence}, false},
+	} {
+		p, _ := sessionPool(t, core.NewKeysAuto, equal(4)...)
+		k := hashed(p, key("user"))
+		r := &pick.Request{}
+		var tried []core.NodeRef
+		for _, failure := range c.failures {
+			a, _ := pick.Begin(p, k, r, 1, now)
+			tried = append(tried, a.Node)
+			if step := pick.Finish(p, &a, &failure, replays[get], r, now); step != core.StepRetry {
+				t.Fatalf("%s: Finish() = %v, want a retry", c.name, step)
+			}
+			a.Live.BackoffUntil.Store(0)
+		}
+		pick.Bind(p, k.Hash, tried[0], now) // a concurrent request has succeeded there
+		a, obstacle := pick.Begin(p, k, r, 1, now)
+		if obstacle != core.NoObstacle || (a.Node == tried[0]) != c.joins {
+			t.Errorf("after %s at %v: Begin() = node %d, obstacle %v; want the first node again: %t", c.name, tried, a.Node, obstacle, c.joins)
+		}
+	}
+}
+
+func TestRequestDoesNotWaitIfTheNodeOfItsSessionRefusedTheRelay(t *testing.T) {
+	const own = 2
+	p, _ := sessionPool(t, core.NewKeysAuto, equal(4)...)
+	k := cookieOf(p, own, 1)
+	r := &pick.Request{}
+	a := begin(t, p, k, r, own, core.WhyCookie)
+	r.PeerDialFailed = true
+	pick.Finish(p, &a, &core.Outcome{Stage: core.StageConnect, Fault: core.FaultRelay}, replays[get], r, now)
+	if a, obstacle := pick.Begin(p, k, r, 1, now); obstacle != core.NoObstacle || a.Node == own {
+		t.Errorf("Begin() = node %d, obstacle %v; want another node than %d", a.Node, obstacle, own)
+	}
+}
+
 // With probe: none or a long interval, nothing else would show that the node stays silent.
 func TestSentRequestDialsAnewIfNoOtherTestsItsSilentNode(t *testing.T) {
 	const own, other = 0, 1

@@ -425,3 +425,27 @@ func TestSessionsPassThroughTheStatesOfRooms(t *testing.T) {
 	l.check(1, None)
 	expect("when the node recovers", Undisputed)
 }
+
+func TestLastCheckDecidesTheFitnessAndTheTimesOfARecord(t *testing.T) {
+	const first, second = mono.Time(time.Hour + time.Second), mono.Time(time.Hour + 3*time.Second)
+	for symptom, want := range map[Symptom]struct {
+		fitness             Fitness
+		reachedAt, passedAt mono.Time
+		rejectsRequests     bool
+	}{
+		None:    {Responds, second, second, true},
+		Errors:  {Responds, second, 0, true},
+		Hang:    {Connects, second.Add(-time.Second), 0, false}, // the check connected when it began
+		Silence: {Down, first, 0, true},
+		Refusal: {Down, first, 0, true},
+	} {
+		l := newTimeline(Facts{})
+		l.check(1, None)
+		l.request(1, Errors)
+		l.check(1, symptom)
+		if l.Fitness() != want.fitness || l.ReachedAt() != want.reachedAt || l.PassedAt() != want.passedAt || l.RejectsRequests() != want.rejectsRequests {
+			t.Errorf("symptom %d: fitness %d, reached at %d, passed at %d, rejects requests: %t; want %+v",
+				symptom, l.Fitness(), l.ReachedAt(), l.PassedAt(), l.RejectsRequests(), want)
+		}
+	}
+}

@@ -90,3 +90,30 @@ func TestOnlyAnUnhealthyNodeThatRefusesAGenerationIsLoading(t *testing.T) {
 		}
 	}
 }
+
+func TestWhichFailuresAreSilence(t *testing.T) {
+	for _, c := range []struct {
+		name        string
+		outcome     core.Outcome
+		peerRefused bool
+		noAddress   bool
+		want        bool
+	}{
+		{name: "unanswered connect", outcome: core.Outcome{Stage: core.StageConnect, Fault: core.FaultConnect}, want: true},
+		{name: "unacknowledged request", outcome: core.Outcome{Stage: core.StageHead, Fault: core.FaultConnect}, want: true},
+		{name: "failed lookup", outcome: core.Outcome{Stage: core.StageConnect, Fault: core.FaultResolve}, want: true},
+		{name: "silent relay", outcome: core.Outcome{Stage: core.StageConnect, Fault: core.FaultRelay}, want: true},
+		{name: "relay that the node has refused", outcome: core.Outcome{Stage: core.StageConnect, Fault: core.FaultRelay}, peerRefused: true},
+		{name: "refused connection", outcome: core.Outcome{Stage: core.StageConnect, Fault: core.FaultRefused}},
+		{name: "silence in the body", outcome: core.Outcome{Stage: core.StageBody, Fault: core.FaultConnect}},
+		{name: "node without the route's port", outcome: core.Outcome{Stage: core.StageConnect, Fault: core.FaultConnect}, noAddress: true},
+	} {
+		f := retry.Facts{Attempt: &core.Attempt{Addr: "n1:80"}, Outcome: &c.outcome, PeerRefused: c.peerRefused}
+		if c.noAddress {
+			f.Attempt.Addr = ""
+		}
+		if got := f.MetSilence(); got != c.want {
+			t.Errorf("%s: MetSilence() = %t, want %t", c.name, got, c.want)
+		}
+	}
+}
