@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"roost/internal/core"
+	"roost/internal/core/keyload"
 	"roost/internal/traffic/pick"
 )
 
@@ -58,5 +59,42 @@ func TestPathLeavesItsInstanceOnlyForAnotherRunningOne(t *testing.T) {
 		if a := beginPath(p, fmt.Sprint("/", i)); a.Node != 1 {
 			t.Errorf("while node 0 is overloaded, a request went to node %d, want 1", a.Node)
 		}
+	}
+}
+
+func TestPathSkipsAnInstanceThatCannotServeIt(t *testing.T) {
+	for name, disable := range map[string]func(*core.NodeView, core.KeyHash){
+		"is in backoff":    func(n *core.NodeView, _ core.KeyHash) { n.Live.BackoffUntil.Store(now + 1) },
+		"keeps failing it": func(n *core.NodeView, k core.KeyHash) { n.Avoids[0] = keyload.Tag(k) },
+	} {
+		p := instances(t, 4)
+		first := beginPath(p, "/")
+		pick.Release(&first)
+		disable(&p.Nodes[first.Node], first.Key)
+		if got, want := beginPath(p, "/").Node, 1-first.Node; got != want {
+			t.Errorf("while its instance %s, the path went to node %d, want %d", name, got, want)
+		}
+	}
+}
+
+func TestRequestTakesAnInstanceThatIsAwakeIfNoPreferredOneIsAvailable(t *testing.T) {
+	const awake = 2
+	p := instances(t, 4)
+	p.Nodes[awake].Live.Local.Load().Asleep.Store(false)
+	load(p, 0, 3)
+	load(p, 1, 2)
+	choose := func() core.NodeRef {
+		a, _ := pick.Begin(p, nil, new(pick.Request), 1, now)
+		pick.Release(&a)
+		return a.Node
+	}
+	if got := choose(); got != 1 {
+		t.Errorf("the request went to node %d, want the less busy of the preferred instances, 1", got)
+	}
+	p.Nodes[0].Live.BackoffUntil.Store(now + 1)
+	p.Nodes[1].Live.BackoffUntil.Store(now + 1)
+	load(p, awake, 5)
+	if got := choose(); got != awake {
+		t.Errorf("the request went to node %d while the preferred instances are in backoff, want %d", got, awake)
 	}
 }

@@ -103,3 +103,30 @@ func TestSingleNotFoundDoesNotCountAsLoad(t *testing.T) {
 		t.Errorf("Begin with the same random number chose node %d after a single 404, want node %d again", next, first)
 	}
 }
+
+func TestWhichResponsesMakeANodeLookBusy(t *testing.T) {
+	for _, c := range []struct {
+		name     string
+		why      core.Why // of the attempts that got the responses
+		statuses []uint16
+		avoided  bool
+	}{
+		{"too many requests", core.WhyHome, []uint16{429}, true},
+		{"too many requests, then a success", core.WhyHome, []uint16{429, 200}, false},
+		{"not found three times for a hot key", core.WhyHot, []uint16{404, 404, 404}, true},
+		{"not found three times without a key", core.WhyBalance, []uint16{404, 404, 404}, true},
+		{"not found three times at a key's home", core.WhyHome, []uint16{404, 404, 404}, false},
+		{"three bad requests", core.WhyBalance, []uint16{400, 400, 400}, false},
+	} {
+		p := pool(t, shared, 1, 1)
+		load(p, 1, 1) // node 0 is the less busy
+		for _, status := range c.statuses {
+			a := pick.BeginAt(p, 0, &pick.Request{})
+			a.Why = c.why
+			pick.Finish(p, &a, &core.Outcome{Stage: core.StageDone, Status: status}, core.Replay{}, &pick.Request{}, now)
+		}
+		if avoided := respond(t, p, nil, 1, now, always(200)) != 0; avoided != c.avoided {
+			t.Errorf("%s: the next request avoids the node: %t, want %t", c.name, avoided, c.avoided)
+		}
+	}
+}

@@ -65,6 +65,10 @@ func TestPatienceFollowsTheCostOfAMiss(t *testing.T) {
 			respond(p, 200, core.WhySpill, 200, time.Second)
 			p.Live.Waiting.Store(6)
 		}, 0, 0},
+		"the pool has max_nodes": {func(p *core.PoolView) {
+			respond(p, 200, core.WhySpill, 200, time.Second)
+			p.Settings.MaxNodes = 2
+		}, 0, 0},
 		"the pool keeps sessions": {func(p *core.PoolView) {
 			respond(p, 200, core.WhySpill, 200, time.Second)
 			p.Settings.Keeps = core.KeepsSessions
@@ -89,6 +93,7 @@ func TestHomesOmitNodesThatTheKeyCannotUse(t *testing.T) {
 		"the home is out":        {func(p *core.PoolView) { p.Nodes[0].EffectiveWeight = 0 }, []core.NodeRef{1}},
 		"the home is in backoff": {func(p *core.PoolView) { p.Nodes[0].Live.BackoffUntil.Store(now + 1) }, []core.NodeRef{1}},
 		"keys are remembered":    {func(p *core.PoolView) { p.Settings.Remember = time.Minute }, nil},
+		"the pool has max_nodes": {func(p *core.PoolView) { p.Settings.MaxNodes = 2 }, nil},
 		"the home is warming up": {func(p *core.PoolView) { p.Nodes[0].EffectiveWeight = core.WeightOne / 10 }, []core.NodeRef{1}},
 		"all nodes are out": {func(p *core.PoolView) {
 			for i := range p.Nodes {
@@ -195,6 +200,75 @@ func TestQueuedRequestIsOfferedNoFullOrUnreachableNode(t *testing.T) {
 	for ref, want := range []bool{false, false, true} {
 		if got := admit.HasOpenSlot(p, core.NodeRef(ref), 1, now); got != want {
 			t.Errorf("HasOpenSlot(node %d) = %v, want %v", ref, got, want)
+		}
+	}
+}
+
+func TestQueuedRequestIsOfferedOnlySlotsWithinMaxNodes(t *testing.T) {
+	p := pool()
+	p.Settings.MaxNodes = 2
+	for _, c := range []struct {
+		promised map[core.NodeRef]int64
+		want     core.NodeRef
+	}{
+		{map[core.NodeRef]int64{0: 1}, 0},
+		{map[core.NodeRef]int64{0: 2}, 1},
+		{map[core.NodeRef]int64{0: 2, 1: 2}, core.NoNode}, // node 2 is idle, but outside the set
+	} {
+		if got := admit.OpenSlotInSet(p, key, c.promised, now); got != c.want {
+			t.Errorf("OpenSlotInSet with %v promised = %d, want %d", c.promised, got, c.want)
+		}
+	}
+}
+
+func TestKeyWithMaxNodesDominatesOnlyItsOwnNodes(t *testing.T) {
+	for name, c := range map[string]struct {
+		key    core.KeyHash
+		own    int
+		byNode [3]int64 // requests in flight; the first two nodes are the key's
+		want   bool
+	}{
+		"the only request on its nodes": {key, 1, [3]int64{1, 0, 2}, true},
+		"most of their requests":        {key, 2, [3]int64{2, 1, 2}, true},
+		"half of them":                  {key, 2, [3]int64{2, 2, 0}, false},
+		"requests without a key":        {0, 2, [3]int64{2, 0, 0}, false},
+	} {
+		p := pool()
+		p.Settings.MaxNodes = 2
+		for ref, n := range c.byNode {
+			p.Nodes[ref].Live.InFlight.Store(n)
+			p.Live.InFlight.Add(n)
+		}
+		for range c.own {
+			p.Live.Keys.Add(keyload.Tag(c.key))
+		}
+		if got := admit.Dominates(p, c.key, now); got != c.want {
+			t.Errorf("%s: Dominates = %v, want %v", name, got, c.want)
+		}
+	}
+}
+
+func TestNodeFloodsAQueueWithOverTwiceAsManyRequests(t *testing.T) {
+	for name, c := range map[string]struct {
+		waiting   [3]int64
+		own, want core.NodeRef
+		keeps     core.Keeps
+	}{
+		"twice as many":               {[3]int64{1, 4, 0}, 0, core.NoNode, core.KeepsSessions},
+		"over twice as many":          {[3]int64{1, 5, 0}, 0, 1, core.KeepsSessions},
+		"the longer of two floods":    {[3]int64{0, 7, 5}, 0, 1, core.KeepsSessions},
+		"a request for any node":      {[3]int64{0, 7, 0}, core.NoNode, core.NoNode, core.KeepsSessions},
+		"a request of a conversation": {[3]int64{0, 7, 0}, 0, core.NoNode, core.KeepsConversations},
+	} {
+		p := pool()
+		p.Settings.Keeps = c.keeps
+		p.Settings.Remember = time.Minute
+		p.Seal()
+		for ref, n := range c.waiting {
+			p.Nodes[ref].Live.Waiting.Store(n)
+		}
+		if got := admit.FloodingNode(p, c.own); got != c.want {
+			t.Errorf("%s: FloodingNode = %d, want %d", name, got, c.want)
 		}
 	}
 }
