@@ -2,6 +2,7 @@ package control
 
 import (
 	"testing"
+	"time"
 
 	"roost/internal/core"
 )
@@ -42,6 +43,103 @@ func TestLeaderKeepsTheTableOfPeersThatHaveYetToSwitchToData(t *testing.T) {
 	switched.Pools[0].Intent.Shards = []core.NodeID{"a", "b", "c"}
 	s.from("p", switched)
 	s.want("the cluster's table after the switch", s.World().cluster.manifest.Tables["fn"], s.pool().Table.Digest)
+}
+
+func TestPeerWithTheSameShardsIsNotReported(t *testing.T) {
+	s := ledBy(t, "p", roomsConfig("abc", withShards("ab")))
+	same := listsWith("abc")
+	same.Pools[0].Intent.Shards = []core.NodeID{"a", "b"}
+	s.from("p", same)
+	s.from("q", listsWith("abc"))
+	withOtherShards := func() (ids []core.MemberID) {
+		for _, m := range s.Status().Members.Members {
+			if len(m.OtherShards) > 0 {
+				ids = append(ids, m.ID)
+			}
+		}
+		return ids
+	}
+	s.want("members with other shards", withOtherShards(), memberIDs("q"))
+	s.reach("p")
+	s.want("members with other shards after q has gone", withOtherShards(), memberIDs(""))
+}
+
+func TestOnlyAClusteredBalancerWithoutStateWaitsForPins(t *testing.T) {
+	saved := savedBy("me", "me p").Manifest
+	for name, c := range map[string]struct {
+		change func(*Origin)
+		waits  bool
+	}{
+		"without state":       {func(*Origin) {}, true},
+		"with state":          {func(o *Origin) { o.Manifest = saved }, false},
+		"with a shared store": {func(o *Origin) { o.Store = sharedStore }, false},
+		"without seeds":       {func(o *Origin) { o.HasSeeds = false }, false},
+		"without gossip":      {func(o *Origin) { o.Self.ID = "" }, false},
+		"without data":        {func(o *Origin) { o.KeepsData = false }, false},
+		"restarted while it waited": {func(o *Origin) {
+			o.Manifest = saved
+			o.Seat.LacksPins = true
+		}, true},
+	} {
+		o := withoutState()
+		c.change(&o)
+		if got := newStage(t, o).World().LacksPins(); got != c.waits {
+			t.Errorf("%s: LacksPins() = %t, want %t", name, got, c.waits)
+		}
+	}
+}
+
+// withoutState returns the Origin of a clustered balancer that keeps data, and has an empty state directory.
+func withoutState() Origin { return Origin{Self: member("me"), HasSeeds: true, KeepsData: true} }
+
+func TestBalancerRefusesKeysUntilItHasAllPins(t *testing.T) {
+	allResponded := &SeedsChecked{Members: memberIDs("p q")}
+	for _, c := range []struct {
+		name    string
+		p, q    string // the traits of their states
+		seeds   *SeedsChecked
+		refuses bool
+	}{
+		{"a peer with all pins has the same edits", "", "other-edits", nil, false},
+		{"the peers with all pins have other edits", "other-edits", "other-edits", allResponded, true},
+		{"new cluster", "lacks-pins", "lacks-pins", allResponded, false},
+		{"new cluster, before the seeds are checked", "lacks-pins", "lacks-pins", nil, true},
+		{"new cluster with a missing seed", "lacks-pins", "lacks-pins", &SeedsChecked{Missing: []string{"r:7946"}}, true},
+		{"new cluster with a member that has yet to arrive", "lacks-pins", "lacks-pins", &SeedsChecked{Members: memberIDs("p q r")}, true},
+		{"one peer with all pins has other edits", "lacks-pins", "other-edits", allResponded, true},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			s := joined(t, withoutState(), roomsConfig("ab", withShards("ab")), "p silent, q silent")
+			s.do(editsOf(core.PoolEdits{}))
+			s.want("refuses keys at first", s.pool().Minority, true)
+			s.report("p", c.p)
+			s.report("q", c.q)
+			if c.seeds != nil {
+				s.do(*c.seeds)
+			}
+			s.want("refuses keys", s.pool().Minority, c.refuses)
+		})
+	}
+}
+
+func TestStatusNamesTheSeedsForWhichABalancerWaits(t *testing.T) {
+	s := joined(t, withoutState(), roomsConfig("ab", withShards("ab")), "p silent")
+	s.do(editsOf(core.PoolEdits{}))
+	for _, missing := range [][]string{{"q:7946", "r:7946"}, {"r:7946"}} {
+		s.do(SeedsChecked{Missing: missing})
+		s.run(time.Second)
+		s.want("missing seeds", s.Status().Members.MissingSeeds, missing)
+	}
+	s.report("p", "")
+	s.want("missing seeds once the pins have arrived", s.Status().Members.MissingSeeds, []string(nil))
+}
+
+func TestStatusListsEachPinnedNodeOnce(t *testing.T) {
+	withPins := func(p *core.Pool) {
+		p.Intent.Pins = []core.PinIntent{{Key: "x", Nodes: []core.NodeID{"c"}}, {Key: "y", Nodes: []core.NodeID{"a"}}, {Key: "z", Nodes: []core.NodeID{"c"}}}
+	}
+	s := standalone(t, roomsConfig("abc", withShards("ab"), withPins))
+	s.want("pinned nodes", s.poolStatus().Data.PinnedNodes, []core.NodeID{"a", "c"})
 }
 
 func TestAbsentShardKeepsItsKeysAndLosesItsAddress(t *testing.T) {
