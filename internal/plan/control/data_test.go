@@ -118,6 +118,8 @@ func TestBalancerRefusesKeysUntilItHasAllPins(t *testing.T) {
 				s.do(*c.seeds)
 			}
 			s.want("refuses keys", s.pool().Minority, c.refuses)
+			s.run(time.Second)
+			s.want("reports to its peers that it lacks pins", lastSent[State](s).LacksPins, c.refuses)
 		})
 	}
 }
