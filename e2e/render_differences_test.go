@@ -28,6 +28,8 @@ routes:
   - { match: { host: method.test, methods: [ PUT ] }, pool: b }
   - { match: { path: /strict }, key: "cookie:room", on_missing_key: reject, pool: a }
   - { match: { path: "/quick/*" }, pool: quick }
+  - { match: { path: /public }, request_headers: { X-Forwarded-Host: public.test }, pool: a }
+  - { match: { path: /inner }, request_headers: { Host: inner.test }, pool: a }
   - { match: { host: [ a.test, method.test, "*.shop.test" ] }, pool: a }
 pools:
   a: { nodes: [ %q ] }
@@ -69,6 +71,10 @@ func comparedRequests() []comparedRequest {
 		{name: "trusted port", from: "127.0.0.2", head: get + ":8080\nX-Forwarded-Port: 1", want: "X-Forwarded-Port=1 "},
 		{name: "trusted host with port", from: "127.0.0.2", head: get + ":8080\nX-Forwarded-Host: outer.test:8443", want: "X-Forwarded-Port=8443 "},
 		{name: "trusted host without port", from: "127.0.0.2", head: get + ":8080\nX-Forwarded-Host: outer.test", want: "X-Forwarded-Host=outer.test X-Forwarded-Proto"},
+		{name: "replaced forwarded host", head: "GET /public HTTP/1.1\nHost: a.test:8080\nX-Forwarded-Port: 1", want: "X-Forwarded-Host=public.test X-Forwarded-Proto"},
+		{name: "replaced host", head: "GET /inner HTTP/1.1\nHost: a.test:8080", want: "inner.test /inner X-Forwarded-For=127.0.0.1 X-Forwarded-Host=a.test:8080 X-Forwarded-Proto"},
+		{name: "replaced host and trusted port", from: "127.0.0.2", head: "GET /public HTTP/1.1\nHost: a.test:8080\nX-Forwarded-Port: 1", want: "X-Forwarded-Host=public.test X-Forwarded-Port=1 "},
+		{name: "replaced host and trusted proxy", from: "127.0.0.2", head: "GET /public HTTP/1.1\nHost: a.test:8080", want: "X-Forwarded-Host=public.test X-Forwarded-Proto"},
 		{name: "trusted proxy without fields", from: "127.0.0.2", head: get, want: "X-Forwarded-For=127.0.0.2 "},
 		{name: "large response head", head: "GET /cookie HTTP/1.1\nHost: a.test", want: "cookie=12000"},
 		{name: "redirect", head: "GET /redirect HTTP/1.1\nHost: a.test:8080", want: "302 http://a.test:8080/there"},

@@ -1,10 +1,12 @@
 package config
 
 import (
+	"slices"
 	"strings"
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/traffic/pick/sticky"
 )
 
 // maxCookieAge is the longest lifetime that browsers accept (RFC 6265bis, 5.5).
@@ -19,7 +21,7 @@ func (r *routeDraft) readCookie(d *decoder, v value) {
 		return
 	}
 	c := &r.rt.Cookie
-	var sameSite value
+	var sameSite, path value
 	d.section(v,
 		choice(d, "same_site", "lax", []string{"lax", "strict", "none", "unset"}, []core.SameSite{core.SameSiteLax, core.SameSiteStrict, core.SameSiteNone, core.SameSiteUnset}, &c.SameSite,
 			"The attribute `SameSite`. Use `none` if visitors return from a login or payment site by POST, or if the site runs in a frame of another. It adds `Secure`, and so needs HTTPS. A second copy is `Partitioned`, for browsers that block third-party cookies. `unset` leaves the attribute out, as most other proxies do. It also works over HTTP, and the browser decides: Chromium then sends the cookie with a POST from another site for its first two minutes.").storeIn(&sameSite),
@@ -41,11 +43,25 @@ func (r *routeDraft) readCookie(d *decoder, v value) {
 				}
 				c.Path = text
 			}
-		}, doc: "The attribute `Path`. A request for another path lacks the cookie, and goes to any node."},
+		}, doc: "The attribute `Path`. A request for another path lacks the cookie. If the route matches it, it goes to any node, and its response replaces the cookie."}.storeIn(&path),
 		d.durationOrOff("max_age", off, time.Second, maxCookieAge, &c.MaxAge,
 			"How long a browser keeps the cookie. In a pool that keeps sessions, Roost renews a cookie that is in use after half of this time. With `off` it lasts until the browser is closed."),
 	)
+	if r.pathOK && matchesOutside(&r.rt.Match, c.Path) && !strings.HasSuffix(c.Path, "*") {
+		d.warn(path, CodeValue, "leave path out, or give the other paths a route with key: none; ignore this if a proxy in front removes the prefix",
+			"the route also matches paths outside %s; browsers send those requests without the cookie, so each of them moves the session", quoted(c.Path))
+	}
 	if sameSite.written() && isOff(sameSite.n.Value) {
 		d.advise(sameSite, CodeValue, advice{"the cookie gets SameSite=None, so browsers also send it from other sites", "write none if this is intended, unset to leave the attribute out, or lax"})
 	}
+}
+
+// matchesOutside reports whether m matches a path to which browsers do not send a cookie with the attribute Path=scope.
+// It does not judge regular expressions.
+func matchesOutside(m *core.Match, scope string) bool {
+	if scope == "" {
+		return false
+	}
+	isOutside := func(p core.Pattern) bool { return p.Regexp == nil && !sticky.InPath(p.Text, scope) }
+	return len(m.Paths) == 0 || slices.ContainsFunc(m.Paths, isOutside)
 }

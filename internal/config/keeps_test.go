@@ -112,10 +112,28 @@ func TestKeyOfAnAnnouncedServiceImpliesKeeps(t *testing.T) {
 }
 
 func TestCookieAttributesAreRead(t *testing.T) {
-	cfg := readTwice(t, testSystem(t), fileWith(`{ key: "cookie:lb", on_missing_key: set_cookie, cookie: { same_site: none, domain: .Example.com, path: /app, max_age: 12h } }`, ""))
+	cfg := readTwice(t, testSystem(t), fileWith(`{ match: { path: /app/* }, key: "cookie:lb", on_missing_key: set_cookie, cookie: { same_site: none, domain: .Example.com, path: /app, max_age: 12h } }`, ""))
 	want := core.Cookie{SameSite: core.SameSiteNone, Domain: "example.com", Path: "/app", MaxAge: 12 * time.Hour}
 	if got := cfg.Routes[0].Cookie; got != want {
 		t.Errorf("cookie attributes = %+v, want %+v", got, want)
+	}
+}
+
+func TestRouteWiderThanItsCookieGetsAWarning(t *testing.T) {
+	for match, warns := range map[string]bool{
+		``:                           true,
+		`path: [ /app/*, /login ]`:   true,
+		`path: /apple/*`:             true,
+		`path: "/{tenant}/*"`:        true,
+		`path: [ /app, /app/api/* ]`: false,
+		`path_regex: ^/app/`:         false,
+	} {
+		route := `{ match: { ` + match + ` }, key: "cookie:lb", on_missing_key: set_cookie, cookie: { path: /app } }`
+		_, diags := parse("roost.yaml", []byte(fileWith(route, "")), testSystem(t))
+		hasWarning := len(diags) == 1 && diags[0].Severity == Warning && strings.Contains(diags[0].Message, `paths outside "/app"`)
+		if hasWarning != warns || (!warns && len(diags) > 0) {
+			t.Errorf("match { %s }: diagnostics %v, want a warning about the cookie's path: %t", match, diags, warns)
+		}
 	}
 }
 

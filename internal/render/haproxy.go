@@ -151,6 +151,7 @@ func (h *haproxy) routes(l *core.Listener) {
 	if redirectsAll(l) {
 		h.broken = before // no request reaches the routes
 	}
+	h.forwardedPort(l)
 	h.headers(l, nil, "")
 	for i, r := range l.Routes {
 		if !matches[i].ok || redirectsAll(l) {
@@ -186,7 +187,6 @@ func (h *haproxy) forwarding(l *core.Listener) {
 		h.line("\thttp-request set-header X-Forwarded-Proto %%[ssl_fc,iif(https,http)] unless { req.fhdr(x-forwarded-proto) -m found }")
 	}
 	h.line("\thttp-request set-header X-Forwarded-Host %%[req.hdr(host)] unless { req.fhdr(x-forwarded-host) -m found }")
-	h.line("\thttp-request set-header X-Forwarded-Port %%[req.hdr(x-forwarded-host,1),field(-1,:)] if { req.hdr(x-forwarded-host,1) -m reg :[0-9]+$ } !{ req.fhdr(x-forwarded-port) -m found }")
 	if !trusts {
 		h.line("\thttp-request set-header X-Forwarded-For %%[src]")
 		return

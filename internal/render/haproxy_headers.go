@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"roost/internal/core"
+	"roost/internal/traffic/route"
 )
 
 // saveFacts stores the parts of a request that rules need after its headers have been changed, or
@@ -34,6 +35,21 @@ func (h *haproxy) saveFacts(l *core.Listener) {
 	if valuesUse(l, core.FromRequestID) {
 		h.line("\thttp-request set-var(txn.roost_id) uuid")
 	}
+}
+
+// forwardedPort writes the rule that derives X-Forwarded-Port from the client's host, for the routes that keep that host.
+func (h *haproxy) forwardedPort(l *core.Listener) {
+	if route.ReplacesHost(&l.Settings.Headers) {
+		return
+	}
+	keepsHost := ""
+	for i, r := range l.Routes {
+		if route.ReplacesHost(&r.Headers) {
+			h.line("\thttp-request set-var(txn.roost_new_host) bool(true) if%s", routedTo(i+1))
+			keepsHost = " !{ var(txn.roost_new_host) -m found }"
+		}
+	}
+	h.line("\thttp-request set-header X-Forwarded-Port %%[req.hdr(x-forwarded-host,1),field(-1,:)] if { req.hdr(x-forwarded-host,1) -m reg :[0-9]+$ } !{ req.fhdr(x-forwarded-port) -m found }%s", keepsHost)
 }
 
 // headers writes the header rules of route r or, if r is nil, of the listener. when is the condition

@@ -30,13 +30,20 @@ type headerWriter struct {
 	part func(op *core.KeyOp) (text string, ok bool)
 }
 
+// rules returns the header rules of route r or, if r is nil, of the listener.
+func (h *headerWriter) rules(r *core.Route) *core.HeaderRules {
+	if r != nil {
+		return &r.Headers
+	}
+	return &h.listener.Settings.Headers
+}
+
 // edits converts one setting of route r or, if r is nil, of the listener. A rule that cannot be
 // converted is an error, unless it only appends a field.
 func (h *headerWriter) edits(w *writer, indent string, r *core.Route, setting string) (edits []headerEdit) {
-	all := &h.listener.Settings.Headers
+	all := h.rules(r)
 	owner := "listener " + h.listener.Name
 	if r != nil {
-		all = &r.Headers
 		owner = "route " + r.Name
 	}
 	rules := all.Request

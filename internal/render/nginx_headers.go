@@ -9,12 +9,18 @@ import (
 	"roost/internal/traffic/route"
 )
 
+const forwardedPort = "X-Forwarded-Port"
+
 // nginxHeaders holds the header directives of a server or location. A block that has one directive
 // of a kind inherits none of that kind, so a route with rules repeats those of its listener.
 type nginxHeaders struct {
 	set  []headerEdit // proxy_set_header
 	hide []string     // proxy_hide_header
 	add  []headerEdit // add_header
+
+	// sentPort is the value of X-Forwarded-Port without the port of the client's host, for rules that replace that host.
+	// It is empty once a rule has settled that header.
+	sentPort string
 }
 
 func withoutField(edits []headerEdit, name string) []headerEdit {
@@ -23,11 +29,18 @@ func withoutField(edits []headerEdit, name string) []headerEdit {
 
 // withRules returns h with the rules of route r or, if r is nil, of the current listener.
 func (n *nginx) withRules(h nginxHeaders, w *writer, indent string, r *core.Route) nginxHeaders {
-	h = nginxHeaders{slices.Clone(h.set), slices.Clone(h.hide), slices.Clone(h.add)}
+	h = nginxHeaders{slices.Clone(h.set), slices.Clone(h.hide), slices.Clone(h.add), h.sentPort}
+	if h.sentPort != "" && route.ReplacesHost(n.values.rules(r)) {
+		port := slices.IndexFunc(h.set, func(e headerEdit) bool { return e.name == forwardedPort })
+		h.set[port].value = h.sentPort
+	}
 	for _, e := range replacingFirst(n.values.edits(w, indent, r, requestHeaders)) {
 		switch {
 		case !e.appends:
 			h.set = withoutField(h.set, e.name)
+			if route.SameField(e.name, forwardedPort) {
+				h.sentPort = ""
+			}
 			if strings.Contains(e.name, "_") { // nginx itself drops fields with underscores
 				h.set = append(h.set, headerEdit{name: dashed(e.name)})
 			}

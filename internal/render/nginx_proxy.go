@@ -2,9 +2,11 @@ package render
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 
 	"roost/internal/core"
+	"roost/internal/traffic/route"
 )
 
 // proxySettings returns the proxy directives common to all of a listener's servers, and writes the
@@ -61,8 +63,9 @@ func (n *nginx) proxySettings(l *core.Listener) string {
 		switch field {
 		case "Forwarded": // a proxy that writes X-Forwarded-For passes it on from its clients
 			send(field, `""`)
-		case "X-Forwarded-Port":
+		case forwardedPort:
 			set(field, n.portVariable(trusts), "")
+			headers.sentPort = n.sentPortVariable(l)
 		default:
 			set(field, `""`, "")
 		}
@@ -100,4 +103,16 @@ func (n *nginx) portVariable(trusts bool) string {
 		n.servers.line(definition, "$http_host", "$roost_host_port")
 	}
 	return "$roost_host_port"
+}
+
+// sentPortVariable returns an expression for the X-Forwarded-Port that a trusted proxy has sent to the current listener l.
+// Only rules that replace the client's host need it.
+func (n *nginx) sentPortVariable(l *core.Listener) string {
+	replacesHost := func(r *core.Route) bool { return route.ReplacesHost(&r.Headers) }
+	isNeeded := route.ReplacesHost(&l.Settings.Headers) || slices.ContainsFunc(l.Routes, replacesHost)
+	if !isNeeded || len(l.Settings.Trust) == 0 {
+		return `""`
+	}
+	n.servers.line(`map $roost_trusted_%d $roost_sent_port_%[1]d { default ""; 1 $http_x_forwarded_port; }`, n.trustListeners)
+	return fmt.Sprintf("$roost_sent_port_%d", n.trustListeners)
 }

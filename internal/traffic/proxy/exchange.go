@@ -118,6 +118,7 @@ type flags struct {
 	sharedCookie   bool // the route's key is a cookie of Roost's that another pool also sets
 	setsCookie     bool // the response gets Roost's own cookie, whose value is Record.Key
 	cookieWithheld bool // the browser may have Roost's cookie although the request lacks it, so only the spare may be set
+	replacesSpare  bool // the request's key is the spare cookie, and the response sets the main one in its place
 	keyGenerated   bool // the request came without a key, and is to get a cookie as its key
 	routeReplies   bool // the local reply is the route's own Reply
 	revalidated    bool // the response is a 304 for a copy that this proxy has compressed

@@ -226,7 +226,7 @@ func (x *Exchange) appendXForwarded(dst []byte) []byte {
 	if copied.Has(h1.XForwardedHost) {
 		host = x.reported(h1.XForwardedHost, "host")
 	}
-	if port := portOfHost(host); port != "" && !x.passesPort() {
+	if port := portOfHost(host); port != "" && !x.passesPort() && !x.replacesHost() {
 		dst = h1.AppendField(dst, forwardedPort, port)
 	}
 	return dst
@@ -244,6 +244,11 @@ func portOfHost(host string) string {
 		return ""
 	}
 	return host[i:]
+}
+
+// replacesHost reports whether a rule of the listener or the route replaces the client's host.
+func (x *Exchange) replacesHost() bool {
+	return route.ReplacesHost(&x.listener.Settings.Headers) || route.ReplacesHost(&x.Record.Route.Headers)
 }
 
 // passesPort reports whether the node gets X-Forwarded-Port from a trusted proxy or from the route's

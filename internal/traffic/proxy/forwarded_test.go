@@ -54,6 +54,21 @@ func behindProxy(t *testing.T, trust core.TrustedHeader, style core.Forwarding) 
 	return w
 }
 
+func TestNoPortIsDerivedFromAHostThatARuleReplaces(t *testing.T) {
+	for name, wantsPort := range map[string]bool{"X-Forwarded-Host": false, "Host": false, "X-Forwarded-Proto": true} {
+		rules := []core.HeaderRule{{Name: name, Values: []core.Template{{Ops: []core.KeyOp{{From: core.FromLiteral, Name: "shop"}}}}}}
+		ofListener, ofRoute := newWorld(t), newWorld(t)
+		ofListener.snap.Listeners[0].Settings.Headers.Request = rules
+		ofRoute.route().Headers.Request = rules
+		for _, w := range []*world{ofListener, ofRoute} {
+			got := w.request(lines("GET / HTTP/1.1", "Host: 127.0.0.1:8082"))
+			if strings.Contains(got, "X-Forwarded-Port: 8082") != wantsPort {
+				t.Errorf("with a rule for %s, the node got:\n%s\nwant X-Forwarded-Port: %t", name, got, wantsPort)
+			}
+		}
+	}
+}
+
 func TestForwardedPortIsThatOfTheForwardedHost(t *testing.T) {
 	for _, c := range []struct {
 		w                  *world

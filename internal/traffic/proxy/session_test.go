@@ -332,3 +332,33 @@ func TestSpareCookieCountsOnlyWhileTheMainOneIsAbsent(t *testing.T) {
 		t.Errorf("both cookies led to node %d and the new cookie %q, want the main one's node %d and none", node, set, other)
 	}
 }
+
+// A proxy in front may remove the prefix of the cookie's path, so the path that Roost sees says nothing about the browser.
+func TestRequestOutsideTheCookiesPathGetsTheMainCookie(t *testing.T) {
+	s := newSite(t, core.MissingSetCookie)
+	s.route().Cookie.Path = "/app"
+	node, cookie := s.visit("")
+	if cookie == "" {
+		t.Fatal("a request for / got no main cookie, want one")
+	}
+	s.wantVisit(cookie, node)
+}
+
+func TestMainCookieReplacesTheSpare(t *testing.T) {
+	for _, poolCookie := range []core.PoolCookie{0, 1} {
+		s := newSite(t, core.MissingSetCookie)
+		s.pool.Settings.PoolCookie = poolCookie
+		s.route().Cookie = core.Cookie{SameSite: core.SameSiteStrict, MaxAge: 8 * time.Hour}
+		s.begin("", "Sec-Fetch-Site: cross-site", "Sec-Fetch-Dest: document")
+		first, _ := s.finish()
+		s.begin("", "Cookie: s-spare="+string(s.x.Record.Key))
+		text := lines("HTTP/1.1 200 OK", "Content-Length: 0")
+		parse(t, h1.Response, text, &s.res)
+		s.x.HandleResponse(&s.res, text, s.now)
+		head := string(s.x.AppendResponse(nil, &s.res, text, s.now))
+		const removal = "Set-Cookie: s-spare=; Max-Age=0; Path=/; HttpOnly; SameSite=Strict\r\n"
+		if s.x.Attempt.Node != first || !strings.Contains(head, "Set-Cookie: s=") || !strings.Contains(head, removal) {
+			t.Errorf("pool cookie %d: the spare led to node %d and the head\n%s\nwant node %d, the main cookie and %q", poolCookie, s.x.Attempt.Node, head, first, removal)
+		}
+	}
+}

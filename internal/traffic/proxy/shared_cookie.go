@@ -35,7 +35,8 @@ func (x *Exchange) useSharedCookie() {
 	rt := x.Record.Route
 	age := sticky.Age(x.Key.Bytes, timeOfDay)
 	if half := rt.Cookie.MaxAge / 2; half > 0 && !x.Switched {
-		x.flags.setsCookie = age >= half && (!last.Found || age/half != sticky.Age(x.Key.Bytes, timeOfDay-int64(last.Age))/half)
+		isRenewalDue := age >= half && (!last.Found || age/half != sticky.Age(x.Key.Bytes, timeOfDay-int64(last.Age))/half)
+		x.flags.setsCookie = x.flags.setsCookie || isRenewalDue
 	}
 
 	name := p.Settings.PoolCookie.Name()

@@ -222,3 +222,15 @@ func AppendAddr(dst []byte, a netip.Addr) []byte {
 }
 
 func isControl(c byte) bool { return (c < ' ' && c != '\t') || c == 0x7f }
+
+// ReplacesHost reports whether a rule sets or removes a request's Host or X-Forwarded-Host. The port in the
+// client's host then does not belong to the host that nodes get, so no X-Forwarded-Port may be derived from it.
+func ReplacesHost(h *core.HeaderRules) bool {
+	for i := range h.Request {
+		rule := &h.Request[i]
+		if !rule.Append && (SameField(rule.Name, "host") || SameField(rule.Name, "x-forwarded-host")) {
+			return true
+		}
+	}
+	return false
+}

@@ -108,6 +108,14 @@ func AppendSpare(dst []byte, name string, value []byte, c *core.Cookie, https bo
 	return append(AppendAttributes(dst, c, https), "\r\n"...)
 }
 
+// AppendSpareRemoval appends a Set-Cookie line that deletes the spare for the cookie with the given name.
+func AppendSpareRemoval(dst []byte, name string, c *core.Cookie, https bool) []byte {
+	scope := *c
+	scope.MaxAge = 0
+	dst = append(append(append(dst, "Set-Cookie: "...), name...), SpareSuffix+"=; Max-Age=0"...)
+	return append(AppendAttributes(dst, &scope, https), "\r\n"...)
+}
+
 // IsValue reports whether Roost may have issued a value, so that it is safe to send back.
 func IsValue(value string) bool {
 	return value != "" && len(value) <= Len && strings.Trim(value, "0123456789abcdef.") == ""
