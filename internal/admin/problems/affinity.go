@@ -118,6 +118,9 @@ func (f *finder) evidenceAgainst(r *hitrate.KeylessRoute) core.Likeness {
 
 // isStrong reports whether a name is hardly there by chance. The scripts of third parties add cookies and parameters of all kinds.
 func isStrong(s *core.KeylessSample) bool {
+	if s.Wanted.From == core.FromCookie && s.SentIn == core.FromQuery {
+		return false // anonymous visitors lack the cookie, and follow links such as /confirm?token=
+	}
 	return s.Likeness == core.Respelled || (s.Likeness == core.Similar && s.SentIn == core.FromField)
 }
 

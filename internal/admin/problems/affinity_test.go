@@ -23,6 +23,8 @@ func TestKeyNotFoundWarnsOnlyOnStrongEvidence(t *testing.T) {
 		{core.Respelled, core.FromCookie, 4, 0, ""},
 		{core.Respelled, core.FromCookie, 5, time.Second, ""},
 		{core.Respelled, core.FromCookie, 5, time.Minute, "info"},
+		{core.Respelled, core.FromQuery, 5, 0, "info"},
+		{core.Respelled, core.FromQuery, 5, time.Minute, ""},
 		{core.Similar, core.FromField, 5, 0, "warn"},
 		{core.Similar, core.FromQuery, 5, 0, "info"},
 		{core.Similar, core.FromQuery, 5, time.Minute, ""},

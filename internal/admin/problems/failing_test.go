@@ -16,7 +16,7 @@ func TestFailuresAreWeighedAgainstOpenConnections(t *testing.T) {
 		second core.Health
 		want   string
 	}{
-		{74, core.Unhealthy, "warn: " + retries},
+		{74, core.Unhealthy, "error: " + retries},
 		{74, core.Healthy, "error: " + retries},
 		{2, core.Unhealthy, "error: In pool app, 100 % of the requests fail."},
 		{0, core.Healthy, "error: In pool app, 100 % of the requests fail."},

@@ -7,6 +7,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/traffic/pick/sticky"
+	"roost/internal/traffic/protocol/h1"
 	"roost/internal/traffic/route"
 	"roost/internal/traffic/route/keyhint"
 )
@@ -40,7 +41,7 @@ func (x *Exchange) sampleNewCookie(now mono.Time) {
 
 // sampleKeyless reports some of the requests without a key, if they suggest that the route's key is wrong.
 func (x *Exchange) sampleKeyless(now mono.Time) {
-	if !x.takesSample(now) {
+	if !x.takesSample(now) || x.isFromRobot() {
 		return
 	}
 	s := core.KeylessSample{Route: x.Record.Route}
@@ -50,7 +51,7 @@ func (x *Exchange) sampleKeyless(now mono.Time) {
 		switch value := f.Value.In(x.text); {
 		case strings.EqualFold(name, "cookie"):
 			comparePairs(&s, core.FromCookie, value, ";")
-		case value != "":
+		case value != "" && f.ID != h1.Host: // every request has a Host, whatever its client meant
 			compareName(&s, core.FromField, name)
 		}
 	}
@@ -97,11 +98,8 @@ func compareName(s *core.KeylessSample, in core.KeySource, name string) {
 	}
 }
 
-// shouldHaveKey reports whether the request is unlike those of health checks, crawlers and anonymous visitors.
+// shouldHaveKey reports whether the request is unlike those of anonymous visitors.
 func (x *Exchange) shouldHaveKey() bool {
-	if x.isFromRobot() {
-		return false
-	}
 	if rt := x.Record.Route; !rt.Reads(core.FromCookie) && !rt.Reads(core.FromQuery) {
 		return true
 	}

@@ -31,6 +31,18 @@ func TestSamplesOfKeylessRequestsNameTheNearMiss(t *testing.T) {
 	}
 }
 
+func TestRobotsAndTheHostFieldAreNoNearMiss(t *testing.T) {
+	s := newSite(t, core.MissingBalance)
+	s.route().Keys[0].Ops[0].Name = "host"
+	s.x.Env.Keyless = func(sample core.KeylessSample) {
+		t.Errorf("got a sample that names %q, want none", sample.Sent[:sample.SentLen])
+	}
+	s.begin("")
+	s.finish()
+	s.begin("", "Cookie: HOST=1", "User-Agent: kube-probe/1.34")
+	s.finish()
+}
+
 func TestSamplesOfKeylessRequestsAreFewAndDoNotAllocate(t *testing.T) {
 	s := newSite(t, core.MissingBalance)
 	samples := 0
