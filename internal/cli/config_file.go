@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -43,10 +44,33 @@ func useDefaultFile(cmd *cobra.Command, reason string) bool {
 }
 
 // fallsBackToFile reports whether a command uses defaultFile after its request to a balancer has
-// failed with err. It does so only if no balancer runs, and no flag or variable names one.
+// failed with err. It does so only if no flag or variable names a balancer, and none runs at the
+// usual sockets or at that of the file.
 func (o *online) fallsBackToFile(cmd *cobra.Command, err error) bool {
-	isNamed := o.named() || os.Getenv("ROOST_SOCKET") != "" || os.Getenv("ROOST_ADMIN") != ""
-	return !isNamed && errors.Is(err, client.ErrNotRunning) && useDefaultFile(cmd, "no balancer is running")
+	isNamedByFlag := cmd.Flags().Changed("socket") || cmd.Flags().Changed("admin-url")
+	isNamedByVariable := os.Getenv("ROOST_SOCKET") != "" || os.Getenv("ROOST_ADMIN") != ""
+	if isNamedByFlag || isNamedByVariable || !errors.Is(err, client.ErrNotRunning) || defaultFileMayBeServed(cmd.Context()) {
+		return false
+	}
+	return useDefaultFile(cmd, "found no running balancer")
+}
+
+// defaultFileMayBeServed reports whether a balancer may be running with defaultFile. Its pins,
+// drains and added nodes are not in the file, so a result from the file alone would be wrong.
+func defaultFileMayBeServed(ctx context.Context) bool {
+	cfg, diags, err := config.Load(defaultFile)
+	if err != nil || diags.Failed() {
+		return false // the command reports these errors
+	}
+	if cfg.Admin.Socket == "" {
+		return true
+	}
+	c, err := client.New(client.Options{Sockets: []string{cfg.Admin.Socket}, Version: version()})
+	if err != nil {
+		return true
+	}
+	_, err = c.Pools(ctx)
+	return !errors.Is(err, client.ErrNotRunning)
 }
 
 func isFile(path string) bool {
