@@ -30,9 +30,7 @@ func connectTo(addr netip.AddrPort) (socket int, err error) {
 	if err != nil {
 		return -1, err
 	}
-	// This delays the last packet of the handshake, so that it can also carry the request or close the connection. The node
-	// then wakes only once.
-	unix.SetsockoptInt(socket, unix.IPPROTO_TCP, unix.TCP_QUICKACK, 0)
+	// Turning TCP_QUICKACK off would save a packet, but a SYN proxy opens its window only after the handshake's own ACK.
 	_, _, errno := syscall.RawSyscall(unix.SYS_CONNECT, uintptr(socket), uintptr(unsafe.Pointer(&raw)), uintptr(size))
 	if errno != 0 && errno != unix.EINPROGRESS && errno != unix.EINTR {
 		unix.Close(socket)
