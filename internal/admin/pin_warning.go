@@ -29,20 +29,14 @@ func dataPinWarnings(s *core.Status, pool core.PoolID) (warnings []string) {
 	if !slices.ContainsFunc(s.Pools, storesData) {
 		return nil
 	}
-	hasCopy := s.Members.Decides == "store"
 	var unreachable []string
 	for _, m := range s.Members.Members {
-		switch {
-		case m.ID == s.Members.Self || !strings.Contains(m.Roles, core.Balancer.String()):
-		case m.Heard:
-			hasCopy = hasCopy || !m.OtherStore
-		default:
+		isOtherBalancer := m.ID != s.Members.Self && strings.Contains(m.Roles, core.Balancer.String())
+		if isOtherBalancer && !m.Heard {
 			unreachable = append(unreachable, string(m.ID))
 		}
 	}
-	if !hasCopy {
-		warnings = append(warnings, "no shared store and no other balancer has a copy of this pin, so it is lost with this balancer's state: add it to the pool's pins in the file")
-	}
+	warnings = append(warnings, "a pin by command is lost with the state of the balancers that have it: add it to the pool's pins in the file")
 	if len(unreachable) > 0 {
 		warnings = append(warnings, "until the pin reaches "+human.FirstFew(unreachable)+", the key keeps its previous node there")
 	}

@@ -37,6 +37,7 @@ func writeHAProxy(cfg *core.Config, m Machine, marked bool) (out *Output, frame 
 			frontends[i] += ":in"
 		}
 		h.broken.refuseRoostOnly(&cfg.Listeners[i])
+		h.broken.refuseDataPools(cfg, &cfg.Listeners[i])
 		h.broken.refuseAuth(&cfg.Listeners[i], false)
 		h.frontend(frontends[i], &cfg.Listeners[i])
 	}

@@ -36,6 +36,7 @@ func writeNginx(cfg *core.Config, m Machine, marked bool) (*Output, error) {
 	}
 	for _, i := range byName(cfg.Listeners, func(l *core.Listener) string { return l.Name }) {
 		n.broken.refuseRoostOnly(&cfg.Listeners[i])
+		n.broken.refuseDataPools(cfg, &cfg.Listeners[i])
 		n.broken.refuseAuth(&cfg.Listeners[i], true)
 		n.listener(&cfg.Listeners[i])
 	}

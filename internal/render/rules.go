@@ -86,6 +86,16 @@ func (all *RuleErrors) refuseRoostOnly(l *core.Listener) {
 	}
 }
 
+// refuseDataPools records the routes of l whose pool keeps data. Both programs have their own hash, and so would send
+// tenants to nodes that lack their data.
+func (all *RuleErrors) refuseDataPools(cfg *core.Config, l *core.Listener) {
+	for _, r := range l.Routes {
+		if r.Reply == nil && int(r.Pool) < len(cfg.Pools) && cfg.Pools[r.Pool].KeepsData() && !redirectsAll(l) {
+			all.add(l, r, "keeps: data", "only Roost can send each tenant to its shard; let Roost serve this listener")
+		}
+	}
+}
+
 // mandatoryRule returns the name of a setting of r that must not be dropped, or "". That includes a
 // match on the body or the client, whose requests would reach a later route, and compress, which may protect secrets.
 func mandatoryRule(r *core.Route) string {

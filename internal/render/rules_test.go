@@ -216,3 +216,16 @@ pools: { app: { nodes: [ "10.0.0.1:80" ] } }`))
 		}
 	}
 }
+
+func TestPoolThatKeepsDataIsAnError(t *testing.T) {
+	cfg := withRule(t, "", "match: { path: /ping }, respond: 204")
+	app := &cfg.Pools[cfg.Routes[1].Pool]
+	app.Intent.Shards = []core.NodeID{app.Intent.Nodes[0].ID}
+	_, errOfNginx := render.Nginx(cfg, render.Machine{})
+	_, errOfHAProxy := render.HAProxy(cfg, render.Machine{})
+	for _, err := range []error{errOfNginx, errOfHAProxy} {
+		if err == nil || !strings.HasPrefix(err.Error(), "route rest: keeps: data cannot be rendered") {
+			t.Errorf("rendering a pool that keeps data: error %v, want one for the route rest alone", err)
+		}
+	}
+}

@@ -35,7 +35,26 @@ func (policy remapPolicy) judge(was, now *core.Config) (refused []core.Mistake, 
 	return refused, accepted
 }
 
-// logRemapsAtStart warns about each pool whose shards differ from those of its stored table. A start is not refused,
+// checkRemapsAtUpgrade returns an error if the file has a change that a reload refuses without --remap. The new
+// process would apply it. A file that this release cannot read is left to that process.
+func (b *Balancer) checkRemapsAtUpgrade() error {
+	was := b.config()
+	hasData := func(p core.Pool) bool { return p.KeepsData() || p.Settings.Moves.StoresData() }
+	if b.o.Load == nil || !slices.ContainsFunc(was.Pools, hasData) {
+		return nil
+	}
+	now, diags, err := b.o.Load(func(name string, read func(string) ([]byte, error), _ bool) ([]byte, error) { return read(name) })
+	if err != nil || now == nil || diags.Failed() {
+		return nil
+	}
+	if remaps := changes.Remaps(was, now); len(remaps) > 0 {
+		return &core.ChangeError{Code: core.CodeBadChange,
+			Text: "with the file as it is now, " + remaps[0].Text + "; undo that change, or confirm it with 'roost reload --remap', and then upgrade"}
+	}
+	return nil
+}
+
+// logRemapsAtStart warns about each pool whose shards differ from those of its stored table, or that kept data and is gone. A start is not refused,
 // because the file alone must be enough to serve.
 func (b *Balancer) logRemapsAtStart(cfg *core.Config, stored []*core.Table) {
 	configured := make(map[core.PoolID][]core.NodeID, len(cfg.Pools))
@@ -43,7 +62,10 @@ func (b *Balancer) logRemapsAtStart(cfg *core.Config, stored []*core.Table) {
 		configured[cfg.Pools[i].ID] = cfg.Pools[i].Intent.Shards
 	}
 	for _, t := range stored {
-		if shards, known := configured[t.Pool]; known && !slices.Equal(shards, t.Shards()) {
+		switch shards, known := configured[t.Pool]; {
+		case !known && t.Sharded:
+			b.log.Warn("the file lacks a pool that kept data; if it was renamed, its pins by command no longer apply", "pool", string(t.Pool))
+		case known && !slices.Equal(shards, t.Shards()):
 			b.log.Warn("the shards differ from those of the stored table, so tenants without a pin may have another node now",
 				"pool", string(t.Pool), "shards", shards, "stored", t.Shards())
 		}

@@ -78,6 +78,9 @@ func (b *Balancer) Upgrade(ctx context.Context) (api.Upgrade, error) {
 
 // startChild starts the new process with our sockets, and returns once it is serving.
 func (b *Balancer) startChild(ctx context.Context) (*upgrade.Child, error) {
+	if err := b.checkRemapsAtUpgrade(); err != nil {
+		return nil, err
+	}
 	b.ledger.Wait()
 	if b.storage.Status().Kind == "memory" && b.ledger.Edits().Rev > 0 {
 		return nil, &core.ChangeError{Code: core.CodeStoreUnavailable, Text: fmt.Sprintf("%d changes were made through the API, and the memory store cannot hand them over: use store: sqlite", b.ledger.Edits().Rev)}

@@ -152,7 +152,7 @@ func (f *finder) pools() {
 		f.duplicateID(p)
 		f.oldDrains(p)
 		for _, note := range p.Notes {
-			f.warnf("edit_ignored", poolSubject(p.ID, ""), "In pool %s, %s", p.ID, note).fix("Remove or correct that entry.")
+			f.warnf("edit_ignored", poolSubject(p.ID, ""), "In pool %s, %s", p.ID, note).fix("Remove or correct the entry that is wrong.")
 		}
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 
 	"roost/internal/core"
@@ -43,23 +44,73 @@ func Remaps(was, now *core.Config) (all []Remap) {
 // findRemap compares two versions of a pool, and the keys of their routes. next may be nil.
 func findRemap(old, next *core.Pool, oldKeys, nextKeys map[string]string) (r Remap, found bool) {
 	r.Pool = old.ID
+	if next == nil {
+		r.Text = fmt.Sprintf("pool %s keeps data and is removed, so all its tenants lose their nodes, or under another name their pins by command", old.ID)
+		return r, true
+	}
 	describe := func(setting, change string, share float64, which string) {
 		r.Setting = setting
 		r.Text = fmt.Sprintf("%s, so about %s of %s get another node, which lacks their data", change, human.PercentClamped(share, 0), which)
 	}
 	const unpinned = "the tenants without a pin"
 	fromKey, toKey, keyChanges := changedKey(oldKeys, nextKeys)
+	lostPins := removedPins(old, next)
+	taken := findTakenAddress(old, next)
 	switch {
-	case next == nil:
-		r.Text = fmt.Sprintf("pool %s keeps data and is removed, so all its tenants lose their nodes, or under another name their pins by command", old.ID)
 	case keyChanges && !isOneAndTheSameShard(old, next):
 		describe("", fmt.Sprintf("the key of pool %s changes from %s to %s", old.ID, fromKey, toKey), reshuffledShare(old, next), "the tenants whose key is spelled differently")
 	case old.KeepsData() != next.KeepsData():
 		describe("keeps", fmt.Sprintf("pool %s changes from keeps: %v to keeps: %v", old.ID, old.Settings.Keeps, next.Settings.Keeps), reshuffledShare(old, next), unpinned)
 	case !slices.Equal(old.Intent.Shards, next.Intent.Shards):
 		describe("shards", fmt.Sprintf("the shards of pool %s %s", old.ID, shardChange(old.Intent.Shards, next.Intent.Shards)), reshardedShare(old.Intent.Shards, next.Intent.Shards), unpinned)
+	case len(lostPins) > 0:
+		r.Setting = "pins"
+		r.Text = fmt.Sprintf("pool %s loses %s (%s), so those tenants go to their shards, which may lack their data", old.ID, human.Count(len(lostPins), "pin"), human.FirstFew(lostPins))
+	case taken != nil:
+		r.Setting = "nodes"
+		r.Text = fmt.Sprintf("node %s of pool %s gets the address of node %s, %s, which lacks the data of its tenants", taken.by, old.ID, taken.from, taken.addr)
 	}
 	return r, r.Text != ""
+}
+
+// removedPins returns the quoted keys that old pins, and next does not.
+func removedPins(old, next *core.Pool) (keys []string) {
+	kept := make(map[string]bool, len(next.Intent.Pins))
+	for _, pin := range next.Intent.Pins {
+		kept[pin.Key] = true
+	}
+	for _, pin := range old.Intent.Pins {
+		if !kept[pin.Key] {
+			keys = append(keys, strconv.Quote(pin.Key))
+		}
+	}
+	return keys
+}
+
+// takenAddress is an address that has passed from one node to another.
+type takenAddress struct {
+	addr     string
+	from, by core.NodeID
+}
+
+// findTakenAddress returns an address that passes between two nodes which are in both pools, or nil.
+func findTakenAddress(old, next *core.Pool) *takenAddress {
+	was := make(map[core.NodeID]bool, len(old.Intent.Nodes))
+	owners := make(map[string]core.NodeID, len(old.Intent.Nodes))
+	for _, n := range old.Intent.Nodes {
+		was[n.ID] = true
+		owners[n.Addr] = n.ID
+	}
+	for _, n := range next.Intent.Nodes {
+		from, known := owners[n.Addr]
+		if !known || from == n.ID || !was[n.ID] {
+			continue
+		}
+		if slices.ContainsFunc(next.Intent.Nodes, func(other core.Node) bool { return other.ID == from }) {
+			return &takenAddress{addr: n.Addr, from: from, by: n.ID}
+		}
+	}
+	return nil
 }
 
 // isOneAndTheSameShard reports whether all keys of both pools are on one node, whatever they are.

@@ -16,8 +16,9 @@ func TestRemapsStateTheShareOfTenants(t *testing.T) {
 		return fmt.Sprintf("routes: [ %s ]\npools: { p: { nodes: [ a=10.0.0.1:80, b=10.0.0.2:80, c=10.0.0.3:80, d=10.0.0.4:80 ], %s } }", routes, pool)
 	}
 	data := file(route, three)
+	pinned := file(route, "keeps: data, shards: [ c, b, a ], pins: { k: { nodes: [ d ] } }")
 	for _, c := range []struct{ was, now, want string }{
-		{data, file(route, "keeps: data, shards: [ c, b, a ], pins: { k: { nodes: [ d ] } }"), ""},
+		{data, pinned, ""},
 		{data, strings.Replace(data, "10.0.0.1", "10.0.0.9", 1), ""},
 		{data, file(`{ match: { path: "/v2/" }, key: none }, `+route, three), ""},
 		{data, strings.Replace(data, "/v2/*", "/v3/*", 1), ""},
@@ -32,6 +33,10 @@ func TestRemapsStateTheShareOfTenants(t *testing.T) {
 		{data, strings.Replace(data, `"path[1]"`, `{ from: "path[1]", lower: true }`, 1), "in lower case"},
 		{data, strings.Replace(data, `"path[1]"`, "none", 1), "to none"},
 		{data, strings.Replace(data, "{ p:", "{ q:", 1), "is removed"},
+		{pinned, strings.Replace(pinned, "nodes: [ d ]", "nodes: [ a ]", 1), ""},
+		{pinned, data, `loses 1 pin ("k")`},
+		{data, strings.NewReplacer("10.0.0.1", "10.0.0.2", "10.0.0.2", "10.0.0.1").Replace(data), "node a of pool p gets the address of node b, 10.0.0.2:80"},
+		{data, strings.NewReplacer("10.0.0.1", "10.0.0.4", ", d=10.0.0.4:80", "").Replace(data), ""}, // a was restored on the spare machine
 	} {
 		got := Remaps(parse(t, c.was), parse(t, c.now))
 		if len(got) != min(len(c.want), 1) || !strings.Contains(fmt.Sprint(got), c.want) {

@@ -132,3 +132,42 @@ func (p *pool) pinnedNodes() (ids []core.NodeID) {
 	slices.Sort(ids)
 	return slices.Clone(slices.Compact(ids))
 }
+
+// withoutOldAddresses removes the entries by which an unreachable member gives a store another address than a reachable
+// member does. Such a store has probably been restored on a new machine, and the absent member's list cannot be corrected.
+// Writes to the old machine would be lost once that list expires.
+func (c *clusterState) withoutOldAddresses(pools []core.Pool, sources []core.Listing) []core.Listing {
+	current := map[core.PoolID]map[core.NodeID]string{}
+	note := func(pool core.PoolID, nodes []core.Node) {
+		for i := range nodes {
+			current[pool][nodes[i].ID] = nodes[i].Addr
+		}
+	}
+	for i := range pools {
+		if p := &pools[i]; p.KeepsData() || p.Settings.Moves.StoresData() {
+			current[p.ID] = map[core.NodeID]string{}
+			note(p.ID, p.Intent.Nodes)
+		}
+	}
+	isAbsent := func(l *core.Listing) bool {
+		member := c.peers[l.Source.From]
+		return member != nil && !member.reachable
+	}
+	for i := range sources {
+		if l := &sources[i]; current[l.Pool] != nil && !isAbsent(l) {
+			note(l.Pool, l.Nodes)
+		}
+	}
+	for i := range sources {
+		l := &sources[i]
+		hasMoved := func(n core.Node) bool {
+			addr, isListed := current[l.Pool][n.ID]
+			return isListed && addr != n.Addr
+		}
+		// Within a scope, only the newest listing counts, whichever member has it.
+		if isAbsent(l) && l.Scope == "" && slices.ContainsFunc(l.Nodes, hasMoved) {
+			l.Nodes = slices.DeleteFunc(slices.Clone(l.Nodes), hasMoved)
+		}
+	}
+	return sources
+}

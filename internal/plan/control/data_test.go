@@ -1,6 +1,7 @@
 package control
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -153,4 +154,41 @@ func TestAbsentShardKeepsItsKeysAndLosesItsAddress(t *testing.T) {
 	s.want("table", s.pool().Table.Digest, before)
 	s.want("the node may be dialed", s.node("a").Reachable, false)
 	s.want("nodes that are not ready", len(s.poolStatus().NotReady), 1)
+}
+
+func TestAbsentBalancerDoesNotKeepAStoreAtItsOldAddress(t *testing.T) {
+	const restored = "10.9.9.9:80"
+	for name, kind := range map[string]poolChange{"data": withShards("abc"), "tenants": withTenants} {
+		s := joined(t, savedBy("me", "first me p"), roomsConfig("abc", kind), "first, p")
+		old := s.node("a").Addr
+		s.from("first", listsWith("abc"))
+		moved := roomsConfig("abc", kind)
+		moved.Pools[0].Intent.Nodes[0].Addr = restored
+		s.from("p", Lists{KnowsPorts: true, KnowsScopes: true, Pools: []PoolList{{"fn", moved.Pools[0].Intent}}})
+		s.do(Configured{moved})
+		s.want(name+": address while the first balancer has the old file", s.node("a").Addr, old)
+		s.reach("p")
+		s.run(time.Second)
+		s.want(name+": address while it is absent", s.node("a").Addr, restored)
+	}
+}
+
+func TestStoreThatHasNeverRunGetsNoNewTenants(t *testing.T) {
+	for hasRun, wantSlots := range map[bool]bool{false: false, true: true} {
+		s := standalone(t, roomsConfig("abc", withTenants))
+		s.passChecks()
+		sleepers(s.pool())
+		s.run(time.Second)
+		s.do(Configured{roomsConfig("abcd", withTenants)})
+		if hasRun {
+			s.passChecks()
+			s.run(time.Second)
+		}
+		for range 8 {
+			s.check("abc", core.ProbeResult{OK: true})
+			s.check("d", checkIsRefused)
+			s.run(time.Second)
+		}
+		s.want(fmt.Sprint("the failed node has slots; it has run: ", hasRun), s.homeSlots()[3] > 0, wantSlots)
+	}
 }

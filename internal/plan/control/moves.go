@@ -122,6 +122,7 @@ func (w *World) groupsUnder(p *pool, m *mover, t *core.Table) moves.Pool {
 			continue
 		}
 		in.Nodes[i] = moves.Node{Draining: core.AdminStateOf(n.conf.Holds) >= core.AdminDraining, Memory: memory[r.ID], Unhealthy: statusOfRooms(n.rooms),
+			Checked:  n.health.State == core.Healthy || n.health.State == core.Degraded,
 			Outlier:  n.outlier.Suspect(),
 			Absent:   n.outage.HasFailedForAll() && n.outage.AgreedFitness() == outage.Down,
 			Impaired: !n.listed || n.health.State >= core.Degraded || w.cluster.isReported(nodeKey{p.conf.ID, r.ID})}

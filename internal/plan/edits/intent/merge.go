@@ -280,7 +280,7 @@ func (m *merger) mergeNodes(offers []listedNode) {
 		if j, ok := m.indexOf[o.ID]; ok {
 			n := &nodes[j]
 			if n.Addr != o.Addr {
-				m.notes.add("node %s is at %s according to %s; %s lists it at %s, which is ignored", quoted(string(o.ID)), n.Addr, sourceName(n), sourceName(&o.Node), o.Addr)
+				m.notes.add("node %s is at %s according to %s; %s lists it at %s, which is ignored", quoted(string(o.ID)), n.Addr, sourceAndMember(n), sourceAndMember(&o.Node), o.Addr)
 			}
 			n.Sources = addSources(n.Sources, o.Sources)
 			n.Holds = append(n.Holds, o.Holds...)
@@ -414,7 +414,11 @@ func (m *merger) mergePins(configured, edited []core.PinIntent) {
 		}
 	}
 	take(configured, "the configuration")
+	inFile := maps.Clone(pins)
 	take(edited, "the API")
+	if m.pool.KeepsData() {
+		m.noteOverriddenPins(inFile, pins)
+	}
 	m.pool.Intent.Pins = slices.SortedFunc(maps.Values(pins), comparePins)
 }
 

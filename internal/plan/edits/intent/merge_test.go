@@ -434,3 +434,15 @@ func TestInvalidWeightOfASourceIsNoOverrideByTheOperator(t *testing.T) {
 		t.Errorf("FindOverridden = %+v, want none", got)
 	}
 }
+
+func TestPinByCommandThatOverridesTheFileIsNotedForStoredData(t *testing.T) {
+	cfg := onePool("a=10.0.0.1:80", "d=10.0.0.4:80", "e=10.0.0.5:80")
+	cfg.Pools[0].Intent.Shards = []core.NodeID{"a"}
+	cfg.Pools[0].Intent.Pins = []core.PinIntent{{Key: "acme", Nodes: []core.NodeID{"e"}}}
+	for node, want := range map[core.NodeID]string{"d": `key "acme" goes to node d, because its pin by command overrides the configuration's pin to e`, "e": ""} {
+		_, notes := Merge(cfg, edits(core.PoolEdits{Pins: []core.PinIntent{{Key: "acme", Nodes: []core.NodeID{node}}}}), nil, nil)
+		if got := strings.Join(notes["fn"], "\n"); !strings.HasPrefix(got, want) || (want == "") != (got == "") {
+			t.Errorf("with a pin to %s by command, the notes are %q, want %q", node, got, want)
+		}
+	}
+}

@@ -131,5 +131,13 @@ func sourceName(n *core.Node) string {
 	}
 }
 
+// sourceAndMember is like sourceName, and adds the member of the cluster that lists n, if there is one.
+func sourceAndMember(n *core.Node) string {
+	if len(n.Sources) == 0 || n.Sources[0].From == "" {
+		return sourceName(n)
+	}
+	return sourceName(n) + " on " + string(n.Sources[0].From)
+}
+
 // Usable reports whether a node could be added to a pool.
 func Usable(n *core.Node, p *core.Pool) bool { return nodeProblem(n, p.Settings.AllowLinkLocal) == "" }

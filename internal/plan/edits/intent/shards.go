@@ -1,6 +1,7 @@
 package intent
 
 import (
+	"maps"
 	"slices"
 
 	"roost/internal/core"
@@ -19,6 +20,19 @@ func (m *merger) dataPins(edited []core.PinIntent) []core.PinIntent {
 		pins = append(pins, p)
 	}
 	return pins
+}
+
+// noteOverriddenPins notes each tenant that a command pins to another node than the configuration does. An operator who
+// has moved the tenant by editing the file would otherwise delete the copy that is still in use.
+func (m *merger) noteOverriddenPins(configured, inEffect map[string]core.PinIntent) {
+	for _, key := range slices.Sorted(maps.Keys(configured)) {
+		ignored := configured[key].Nodes
+		used := inEffect[key].Nodes
+		if len(ignored) > 0 && !slices.Equal(ignored, used) {
+			m.notes.add("key %s goes to node %s, because its pin by command overrides the configuration's pin to %s; 'roost keys unpin' removes the former",
+				quoted(key), used[0], ignored[0])
+		}
+	}
 }
 
 // addAbsent adds a node without an address for each shard and each pinned node that no source lists. Such a node keeps

@@ -14,7 +14,8 @@ import (
 //  2. A lent slot returns once its lender receives groups again.
 //  3. A slot whose owner is not open goes to the first node of its row that receives groups, or else to the least
 //     loaded such node. It is only lent, unless its first home is draining. In a pool that stores data, a failed node keeps
-//     its empty slots, because some may only seem empty. Its new tenants are refused meanwhile.
+//     its empty slots, because some may only seem empty. Its new tenants are refused meanwhile. That does not apply to
+//     a node that was listed before it ran, and so has no data.
 //  4. If the step moves no other slot, a node with too few empty slots gets more.
 
 // minRefill is the minimum deficit of empty slots at which a node is given more. It avoids churn in
@@ -63,7 +64,8 @@ func (p *Planner) moveEmptySlots() {
 
 // awaitsStore reports whether n has failed in a pool that stores data, and is expected back.
 func (p *Planner) awaitsStore(n *node) bool {
-	return p.pool.Settings.StoresData() && n.failed() && !n.Draining && p.pool.Table.Roster[n.ref].IsOpen()
+	mayHaveData := p.pool.Settings.StoresData() && !n.untried
+	return mayHaveData && n.failed() && !n.Draining && p.pool.Table.Roster[n.ref].IsOpen()
 }
 
 // ForgetLoans keeps all lent slots from returning to their lenders (rule 2). Call it when another balancer's table replaces
