@@ -175,4 +175,5 @@ fleet: build ## memory, recovery time and gossip with 10,000 and 100,000 MQTT de
 
 .PHONY: golden
 golden: ## rewrite golden files and transcripts; read the diff
-	$(GO) test $$(grep -rlE 'flag.Bool\("update"' --include='*_test.go' . | xargs -n1 dirname | sort -u) -update
+	$(GO) test $$(grep -rlE 'flag.Bool\("update"' --include='*_test.go' . | xargs -n1 dirname | sort -u | grep -vx ./e2e) -update
+	$(GO) test ./e2e -run '^TestRoostParsesMessagesLikeHAProxyAndNginx$$' -update
