@@ -83,7 +83,6 @@ func notRendered() []exemption {
 		{reason: "a note declines the whole key", paths: "Routes.Keys.Lookup.* " + under("Routes.Keys.Ops", "End Verify Token.*")},
 		{reason: "a value with such a part is an error, or declined as a whole", paths: under(headerValues, "Ops.Index Ops.End Ops.Field Ops.Token.* Ops.Verify")},
 		{reason: "a note declines the whole redirect", paths: "Routes.Redirect.* Pools.Intent.Nodes.Public"},
-		{reason: "a pool that keeps data is an error", paths: "Pools.Intent.Shards"},
 		{reason: "a note declines all pins", paths: "Pools.Intent.Pins.*"},
 		{reason: "a note declines the whole pool, by Cert", paths: "Pools.Settings.TLS.Key"},
 		{reason: "a digest of the other TLS settings", paths: "Pools.Settings.TLS.ID"},

@@ -131,8 +131,7 @@ func Catalog() []Description {
 			"A node passes its health checks, but serves its keys worse than the other nodes do. It gets fewer keys until it recovers; sessions and rooms stay.",
 			"Check its program and its machine."},
 		{"requests_failing", "warn; error from 50 %",
-			"Over 1 % of a pool's requests, and at least 3, [failed](monitoring.md#failed-requests) in the last 10 s. " +
-				"It stays a warning while most clients remain connected and a failed node explains the failures.",
+			"Over 1 % of a pool's requests, and at least 3, [failed](monitoring.md#failed-requests) in the last 10 s.",
 			"Find the reason in the access log. If a node is named without a key, drain it."},
 		{"source_failing", "warn",
 			"A node source does not respond, or its list cannot be applied. Its last list stays in use.",
