@@ -80,7 +80,7 @@ func (r *announceDraft) readPool(d *decoder, v value) {
 	r.conf.KeyDecides = p.keyDecides()
 	r.conf.Written = p.written
 	p.applyKeeps(d, core.KeepsCache)
-	p.checkMaxNodes(d)
+	p.checkAgainstKeeps(d)
 	if r.conf.KeyDecides {
 		p.leaveToKey()
 	}

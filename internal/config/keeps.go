@@ -143,7 +143,7 @@ func (d *decoder) resolveKeeps(f *configDraft) {
 				p.keepClients()
 			}
 		}
-		p.checkMaxNodes(d)
+		p.checkAgainstKeeps(d)
 		p.conf.GuessedCache = p.guessesCache(keyed)
 		p.conf.CacheByDefault = p.isCacheByDefault() && !p.concurrency.isExplicit() && !p.maxNodes.isExplicit()
 		p.conf.KeyWritten = slices.ContainsFunc(keyed, writesKeyForNodes)

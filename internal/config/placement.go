@@ -15,7 +15,7 @@ type placementValues struct {
 
 func (p *poolDraft) placementSetting(d *decoder) setting {
 	return choice(d, "placement", "balanced", []string{"balanced", "by_name"}, []bool{false, true}, &p.conf.Intent.ByName,
-		"How the table gives each key its order of nodes. `balanced` evens out the nodes' shares, and lets a replacement inherit the keys of the node that it replaces. The table then depends on the pool's history, so several balancers must form a cluster. With `by_name`, it depends only on the names and weights of the nodes, so balancers agree without a cluster or any state. Changing this setting moves nearly all keys once, sessions too. See [Placing by name](load.md#placing-by-name).").storeIn(&p.placement)
+		"How the table gives each key its order of nodes. `balanced` evens out the nodes' shares, and lets a replacement inherit the keys of the node that it replaces. The table then depends on the pool's history, so several balancers must form a cluster. With `by_name`, it depends only on the names and weights of the nodes, so balancers agree without a cluster or any state, except on the sessions that each remembers. Changing this setting moves nearly all keys once, sessions too. See [Placing by name](load.md#placing-by-name).").storeIn(&p.placement)
 }
 
 func (p *poolDraft) maxNodesSetting(d *decoder) setting {
@@ -39,7 +39,17 @@ func (p *poolDraft) checkPlacement(d *decoder) {
 	}
 }
 
-// checkMaxNodes must be called once it is known what the pool keeps.
+// checkAgainstKeeps checks placement and max_nodes. It must be called once it is known what the pool keeps.
+func (p *poolDraft) checkAgainstKeeps(d *decoder) {
+	s := &p.conf.Settings
+	beginsByLoad := s.Keeps == core.KeepsConversations || (s.Keeps == core.KeepsCache && s.Remember > 0)
+	if p.conf.Intent.ByName && beginsByLoad {
+		d.fail(p.placement, CodeConflict, "leave placement out, and let several balancers form a cluster",
+			"this pool places new keys by load and remembers their nodes, so by_name cannot make balancers agree")
+	}
+	p.checkMaxNodes(d)
+}
+
 func (p *poolDraft) checkMaxNodes(d *decoder) {
 	s := &p.conf.Settings
 	refuse := func(fix, cause string) {

@@ -77,7 +77,7 @@ func noteIgnoredPoolSettings(w *writer, p *core.Pool, indent string) {
 		w.note(indent, "pool %s: max_nodes is not applied", p.ID)
 	}
 	if p.Intent.ByName {
-		w.note(indent, "pool %s: placement is not applied; the program places keys by its own hash", p.ID)
+		w.note(indent, "pool %s: placement is not applied, because the program places keys by its own hash", p.ID)
 	}
 	if p.Settings.RefuseUnhealthy || p.Settings.Fallback != "" {
 		w.note(indent, "pool %s: fallback is not applied", p.ID)

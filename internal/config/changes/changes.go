@@ -92,6 +92,9 @@ func Between(was, now *core.Config) []string {
 				if len(lines) < maxChanges {
 					text = hideVariables(text, s.name, variables)
 				}
+				if s.name == "placement" {
+					text += "; nearly all keys get another node, sessions too"
+				}
 				lines = append(lines, fmt.Sprintf("%s: %s %s", p.name, s.name, text))
 			}
 		}

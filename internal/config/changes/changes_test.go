@@ -201,3 +201,11 @@ func TestChangedPathRegexpIsListedAndChangesTheDigest(t *testing.T) {
 		}
 	}
 }
+
+func TestChangeOfPlacementStatesItsCost(t *testing.T) {
+	const file = `pools: { p: { nodes: [ "10.0.0.1:80" ], placement: %s } }`
+	got := Between(parse(t, fmt.Sprintf(file, "balanced")), parse(t, fmt.Sprintf(file, "by_name")))
+	if want := "pool p: placement balanced → by_name; nearly all keys get another node, sessions too"; len(got) != 1 || got[0] != want {
+		t.Errorf("Between() = %q, want %q", got, want)
+	}
+}

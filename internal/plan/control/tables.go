@@ -255,7 +255,7 @@ func (w *World) inForce(c core.Change) bool {
 	if current == nil {
 		return false
 	}
-	in := place.Input{Pool: c.On(), Hash: hashOf(&p.conf, place.HashFor(w.cfg.Cluster)), Policy: current.Policy, KeepSlots: true}
+	in := place.Input{Pool: c.On(), Hash: current.Hash, Shards: current.Shards(), Policy: current.Policy, KeepSlots: true}
 	for _, r := range current.Roster {
 		if r.Weight > 0 {
 			in.Nodes = append(in.Nodes, fromRoster(&r))

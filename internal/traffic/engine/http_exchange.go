@@ -257,10 +257,20 @@ func (l *loop) suspendInput(ex *exchange, input []byte) {
 }
 
 func (l *loop) chooseNode(ex *exchange) core.Obstacle {
-	if ex.Record.Tries == 0 && ex.Pool.Live.Waiting.Load() > 0 && !ex.Pool.WaitsForNodes() {
-		return core.PoolFull // any node can serve the queued requests, so the queue decides the order
+	if ex.Record.Tries == 0 && queueDecides(ex.Pool) {
+		return core.PoolFull
 	}
 	return ex.Choose(l.random(), l.now)
+}
+
+// queueDecides reports whether a new request must join the queue, because a free slot may be due to a queued request.
+// With max_nodes, the queued requests may all wait for other nodes, so a full queue must not refuse a request that has room.
+func queueDecides(p *core.PoolView) bool {
+	waiting := p.Live.Waiting.Load()
+	if waiting == 0 || p.WaitsForNodes() {
+		return false
+	}
+	return !p.LimitsKeys() || waiting < int64(p.Settings.QueueLen)
 }
 
 // connectNode takes an idle connection to the chosen node, or dials a new one.

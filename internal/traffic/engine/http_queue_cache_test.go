@@ -157,3 +157,20 @@ func TestWaitingKeyTakesTheStandInOfItsNode(t *testing.T) {
 	s.kernel.now = s.kernel.now.Add(queueCheckEvery)
 	wantAtNodes(t, "after its node has failed", s.respondTo(""), "/a1", "/a2")
 }
+
+func TestFloodOfOneKeyLeavesRoomForKeysOnOtherNodes(t *testing.T) {
+	for _, noSpread := range []bool{false, true} {
+		s, p := limitedCaches(t, 2)
+		p.Settings.NoSpread = noSpread
+		flood := s.getAll(slices.Repeat([]string{"/big"}, 10)...)
+		others := s.getAll("/b1", "/b1")
+		wantAtNodes(t, "beside a full queue", s.respondTo(""), "/b1", "/b1", "/big", "/big")
+		if got := flood[9].out; len(got) > 0 {
+			t.Errorf("the newest request of the flood got %q although the other key had room, want it to wait", got)
+		}
+		others = append(others, s.getAll("/b1")...)
+		if got := string(flood[9].out); !strings.Contains(got, "pool_full") || len(others[2].out) > 0 {
+			t.Errorf("the flood got %q and the other key's third request %q, want a refusal and a wait", got, others[2].out)
+		}
+	}
+}

@@ -17,11 +17,17 @@ const evictAmong = 32
 func (l *loop) evictFor(ex *exchange) bool {
 	p := ex.Pool
 	var victim *queued
-	if p.WaitsForNodes() {
+	switch {
+	case p.WaitsForNodes():
 		if node := admit.FloodingNode(p, ex.WaitsFor()); node != core.NoNode {
 			victim = l.markVictim(p, p.Settings.QueueLen, func(e *queued) bool { return e.waitsFor == node })
 		}
-	} else if !admit.RefusedFirst(p, ex.KeyHash(), l.now) {
+	case p.LimitsKeys():
+		if key := l.floodingKey(p, ex.KeyHash()); key != 0 {
+			admit.GaveWay(p, key, l.now)
+			victim = l.markVictim(p, evictAmong, func(e *queued) bool { return e.key == key })
+		}
+	case !admit.RefusedFirst(p, ex.KeyHash(), l.now):
 		victim = l.markVictim(p, evictAmong, func(e *queued) bool {
 			floods := admit.RefusedFirst(p, e.key, l.now)
 			if floods {
@@ -36,6 +42,32 @@ func (l *loop) evictFor(ex *exchange) bool {
 			l.sendLocalReply(ex, ex.Refused(l.dequeue(ex)))
 		}
 	})
+}
+
+// floodingKey returns the most frequent key of the newest requests, if it has over twice as many in the queue as the key own would have, or else 0.
+// With max_nodes, the requests in flight cannot show a flood, because any busy key has most of those on its own nodes.
+func (l *loop) floodingKey(p *core.PoolView, own core.KeyHash) (flooding core.KeyHash) {
+	l.lockQueues(func() {
+		q := l.engine.queues.of[p.Live]
+		if q == nil {
+			return
+		}
+		newest := q.entries[max(len(q.entries)-evictAmong, 0):]
+		busiest := slices.MaxFunc(newest, func(a, b *queued) int { return countKey(newest, a.key) - countKey(newest, b.key) })
+		if countKey(q.entries, busiest.key) > 2*(countKey(q.entries, own)+1) {
+			flooding = busiest.key
+		}
+	})
+	return flooding
+}
+
+func countKey(entries []*queued, key core.KeyHash) (n int) {
+	for _, e := range entries {
+		if e.key == key {
+			n++
+		}
+	}
+	return n
 }
 
 // markVictim marks the newest request that matches, among the given number of newest ones. It returns nil if there is none.
