@@ -25,7 +25,7 @@ func renderCommand() *cobra.Command {
 		Use:   "render",
 		Short: "Print an equivalent configuration for nginx or HAProxy",
 		Long: "Render prints an nginx or HAProxy configuration equivalent to that of the running balancer, with its current nodes.\n" +
-			"With FILE or -c it reads that file instead, and if no balancer is running, ./roost.yaml.\n" +
+			"With FILE or -c it reads that file instead, and if it finds that none is running, ./roost.yaml.\n" +
 			"Omitted features are reported in comments and on standard error.\n" +
 			"With the setting 'render' the balancer keeps such a file up to date by itself.",
 		Example: "  roost render nginx > roost.new && mv roost.new /etc/nginx/conf.d/roost.conf && nginx -t && nginx -s reload\n" +

@@ -48,7 +48,7 @@ func (r *routeDraft) readCookie(d *decoder, v value) {
 			"How long a browser keeps the cookie. In a pool that keeps sessions, Roost renews a cookie that is in use after half of this time. With `off` it lasts until the browser is closed."),
 	)
 	if r.pathOK && matchesOutside(&r.rt.Match, c.Path) && !strings.HasSuffix(c.Path, "*") {
-		d.warn(path, CodeValue, "leave path out, or give the other paths a route with key: none; ignore this if a proxy in front removes the prefix",
+		d.warn(path, CodeValue, "give paths that need no session a route with key: none, or leave path out and rename the cookie; ignore this if a proxy in front removes the prefix",
 			"the route also matches paths outside %s; browsers send those requests without the cookie, so each of them moves the session", quoted(c.Path))
 	}
 	if sameSite.written() && isOff(sameSite.n.Value) {

@@ -41,7 +41,7 @@ func (x *Exchange) sampleNewCookie(now mono.Time) {
 
 // sampleKeyless reports some of the requests without a key, if they suggest that the route's key is wrong.
 func (x *Exchange) sampleKeyless(now mono.Time) {
-	if !x.takesSample(now) || x.isFromRobot() {
+	if !x.takesSample(now) {
 		return
 	}
 	s := core.KeylessSample{Route: x.Record.Route}
@@ -98,8 +98,11 @@ func compareName(s *core.KeylessSample, in core.KeySource, name string) {
 	}
 }
 
-// shouldHaveKey reports whether the request is unlike those of anonymous visitors.
+// shouldHaveKey reports whether the request is unlike those of health checks, crawlers and anonymous visitors.
 func (x *Exchange) shouldHaveKey() bool {
+	if x.isFromRobot() {
+		return false
+	}
 	if rt := x.Record.Route; !rt.Reads(core.FromCookie) && !rt.Reads(core.FromQuery) {
 		return true
 	}

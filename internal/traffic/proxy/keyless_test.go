@@ -12,11 +12,12 @@ func TestSamplesOfKeylessRequestsNameTheNearMiss(t *testing.T) {
 	var samples []core.KeylessSample
 	s.x.Env.Keyless = func(sample core.KeylessSample) { samples = append(samples, sample) }
 	for fields, want := range map[string]string{
-		"Cookie: _gid=1; SID=secret":   "SID",
-		"Cookie: PHPSESSID=secret":     "PHPSESSID",
-		"Sid: secret":                  "Sid",
-		"Cookie: SID=; sidebar=open":   "",
-		"Cookie: SID=1; sid=has-a-key": "",
+		"Cookie: _gid=1; SID=secret":    "SID",
+		"Cookie: PHPSESSID=secret":      "PHPSESSID",
+		"Sid: secret":                   "Sid",
+		"Sid: 1\r\nUser-Agent: chatbot": "Sid",
+		"Cookie: SID=; sidebar=open":    "",
+		"Cookie: SID=1; sid=has-a-key":  "",
 	} {
 		samples = nil
 		s.begin("", fields)
@@ -31,15 +32,13 @@ func TestSamplesOfKeylessRequestsNameTheNearMiss(t *testing.T) {
 	}
 }
 
-func TestRobotsAndTheHostFieldAreNoNearMiss(t *testing.T) {
+func TestHostFieldIsNoNearMiss(t *testing.T) {
 	s := newSite(t, core.MissingBalance)
 	s.route().Keys[0].Ops[0].Name = "host"
 	s.x.Env.Keyless = func(sample core.KeylessSample) {
 		t.Errorf("got a sample that names %q, want none", sample.Sent[:sample.SentLen])
 	}
 	s.begin("")
-	s.finish()
-	s.begin("", "Cookie: HOST=1", "User-Agent: kube-probe/1.34")
 	s.finish()
 }
 
