@@ -108,7 +108,11 @@ func (r *router) changeRoutes() {
 			ChangeParams
 			Key string `query:"key" required:"true" doc:"the key" example:"acme/billing"`
 		}) (*answerWithETag[api.Changed], error) {
-			return r.change(ctx, in.ChangeParams, core.RemovePin{Pool: in.Pool, Key: in.Key})
+			done, err := r.change(ctx, in.ChangeParams, core.RemovePin{Pool: in.Pool, Key: in.Key})
+			if err == nil {
+				done.Body.Warning = r.unpinWarning(in.Pool)
+			}
+			return done, err
 		})
 }
 

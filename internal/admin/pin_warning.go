@@ -42,3 +42,12 @@ func dataPinWarnings(s *core.Status, pool core.PoolID) (warnings []string) {
 	}
 	return warnings
 }
+
+// unpinWarning returns a reminder if the pool keeps data, or else "".
+func (s *Server) unpinWarning(pool core.PoolID) string {
+	keepsData := func(p core.PoolStatus) bool { return p.ID == pool && p.Data != nil }
+	if s.options.Status == nil || !slices.ContainsFunc(s.options.Status().Pools, keepsData) {
+		return ""
+	}
+	return "on each balancer, the key now follows its pin in the file, or else its shard: check with 'roost keys where' that this node has its data"
+}

@@ -42,7 +42,7 @@ func (p *poolDraft) checkPlacement(d *decoder) {
 // checkAgainstKeeps checks placement and max_nodes. It must be called once it is known what the pool keeps.
 func (p *poolDraft) checkAgainstKeeps(d *decoder) {
 	s := &p.conf.Settings
-	beginsByLoad := s.Keeps == core.KeepsConversations || (s.Keeps == core.KeepsCache && s.Remember > 0)
+	beginsByLoad := s.Keeps == core.KeepsConversations || s.NewKeys == core.NewKeysByLoad || (s.Keeps == core.KeepsCache && s.Remember > 0)
 	if p.conf.Intent.ByName && beginsByLoad {
 		d.fail(p.placement, CodeConflict, "leave placement out, and let several balancers form a cluster",
 			"this pool places new keys by load and remembers their nodes, so by_name cannot make balancers agree")

@@ -23,6 +23,7 @@ func TestPlacementSettingsAreRefusedWhereTheyCannotApply(t *testing.T) {
 		{"path", "placement: by_name, keeps: conversations", "by load"},
 		{"conversation", "placement: by_name", "by load"},
 		{"path", "placement: by_name, remember: 1m", "by load"},
+		{`"header:X-Id"`, "placement: by_name, keeps: sessions, new_keys: by_load", "by load"},
 		{"path", "placement: by_name, keeps: rooms", "in steps"},
 		{"path", "placement: by_name, keeps: rooms, moves: when_required", "in steps"},
 		{"path", "placement: by_name, keeps: rooms, moves: off", ""},

@@ -74,7 +74,7 @@ func Parse(args []string, env func(name string) string, out io.Writer) (Flags, e
 	fs.StringVar(&selector, "label-selector", "", "not supported: with -db k8s only")
 	fs.IntVar(&targetPort, "target-port", 8080, "not supported: with -db k8s only")
 	fs.BoolVar(&f.Rewrite, "rewrite-endpoints", true, "let fn's clients invoke through this balancer: rewrite the endpoints in responses from /v2/fns and /v2/triggers to point to it, if they name a node")
-	fs.StringVar(&f.Concurrency, "concurrency", "auto", "`number` of calls that a node serves at once without slowing down, below which a function stays at home; auto is 8 until its nodes report waits or refuse calls, and off spreads early")
+	fs.StringVar(&f.Concurrency, "concurrency", "auto", "`number` of calls that a node serves at once without slowing down, below which a function stays at home; auto is 8 until its nodes report waits of over 0.5 s or refuse calls, and off spreads early")
 	fs.StringVar(&f.MaxNodes, "max-nodes", "off", "most `nodes` that one function uses, however hot it is, or off")
 	fs.StringVar(&f.State, "state", "off", "`directory` for persistent state (pins, weights, drains) and for the admin socket, or off")
 	fs.StringVar(&f.Admin, "admin", "off", "`address` of the admin API and /metrics, or off; needs -state")

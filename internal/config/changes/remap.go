@@ -54,7 +54,6 @@ func findRemap(old, next *core.Pool, oldKeys, nextKeys map[string]string) (r Rem
 	}
 	const unpinned = "the tenants without a pin"
 	fromKey, toKey, keyChanges := changedKey(oldKeys, nextKeys)
-	lostPins := removedPins(old, next)
 	taken := findTakenAddress(old, next)
 	switch {
 	case keyChanges && !isOneAndTheSameShard(old, next):
@@ -63,12 +62,17 @@ func findRemap(old, next *core.Pool, oldKeys, nextKeys map[string]string) (r Rem
 		describe("keeps", fmt.Sprintf("pool %s changes from keeps: %v to keeps: %v", old.ID, old.Settings.Keeps, next.Settings.Keeps), reshuffledShare(old, next), unpinned)
 	case !slices.Equal(old.Intent.Shards, next.Intent.Shards):
 		describe("shards", fmt.Sprintf("the shards of pool %s %s", old.ID, shardChange(old.Intent.Shards, next.Intent.Shards)), reshardedShare(old.Intent.Shards, next.Intent.Shards), unpinned)
-	case len(lostPins) > 0:
-		r.Setting = "pins"
-		r.Text = fmt.Sprintf("pool %s loses %s (%s), so those tenants go to their shards, which may lack their data", old.ID, human.Count(len(lostPins), "pin"), human.FirstFew(lostPins))
 	case taken != nil:
 		r.Setting = "nodes"
 		r.Text = fmt.Sprintf("node %s of pool %s gets the address of node %s, %s, which lacks the data of its tenants", taken.by, old.ID, taken.from, taken.addr)
+	}
+	if lost := removedPins(old, next); len(lost) > 0 {
+		if r.Text != "" {
+			r.Text += ", and "
+		} else {
+			r.Setting = "pins"
+		}
+		r.Text += fmt.Sprintf("pool %s loses %s (%s), so those tenants may go to nodes that lack their data", old.ID, human.Count(len(lost), "pin"), human.FirstFew(lost))
 	}
 	return r, r.Text != ""
 }

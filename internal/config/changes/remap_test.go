@@ -35,6 +35,7 @@ func TestRemapsStateTheShareOfTenants(t *testing.T) {
 		{data, strings.Replace(data, "{ p:", "{ q:", 1), "is removed"},
 		{pinned, strings.Replace(pinned, "nodes: [ d ]", "nodes: [ a ]", 1), ""},
 		{pinned, data, `loses 1 pin ("k")`},
+		{pinned, file(route, "keeps: data, shards: [ a, b, c, d ]"), `lacks their data, and pool p loses 1 pin ("k")`},
 		{data, strings.NewReplacer("10.0.0.1", "10.0.0.2", "10.0.0.2", "10.0.0.1").Replace(data), "node a of pool p gets the address of node b, 10.0.0.2:80"},
 		{data, strings.NewReplacer("10.0.0.1", "10.0.0.4", ", d=10.0.0.4:80", "").Replace(data), ""}, // a was restored on the spare machine
 	} {

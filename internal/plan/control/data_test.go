@@ -2,6 +2,7 @@ package control
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -156,20 +157,24 @@ func TestAbsentShardKeepsItsKeysAndLosesItsAddress(t *testing.T) {
 	s.want("nodes that are not ready", len(s.poolStatus().NotReady), 1)
 }
 
-func TestAbsentBalancerDoesNotKeepAStoreAtItsOldAddress(t *testing.T) {
+func TestShardIsRefusedWhileBalancersGiveItDifferentAddresses(t *testing.T) {
 	const restored = "10.9.9.9:80"
-	for name, kind := range map[string]poolChange{"data": withShards("abc"), "tenants": withTenants} {
-		s := joined(t, savedBy("me", "first me p"), roomsConfig("abc", kind), "first, p")
-		old := s.node("a").Addr
-		s.from("first", listsWith("abc"))
-		moved := roomsConfig("abc", kind)
-		moved.Pools[0].Intent.Nodes[0].Addr = restored
-		s.from("p", Lists{KnowsPorts: true, KnowsScopes: true, Pools: []PoolList{{"fn", moved.Pools[0].Intent}}})
+	moved := roomsConfig("abc", withShards("abc"))
+	moved.Pools[0].Intent.Nodes[0].Addr = restored
+	newLists := Lists{KnowsPorts: true, KnowsScopes: true, Pools: []PoolList{{"fn", moved.Pools[0].Intent}}}
+	for _, late := range []core.MemberID{"first", "p"} { // the order of the names must not matter
+		s := joined(t, savedBy("me", "first me p"), roomsConfig("abc", withShards("abc")), "first, p")
+		s.from("first", newLists)
+		s.from("p", newLists)
+		s.from(late, listsWith("abc"))
 		s.do(Configured{moved})
-		s.want(name+": address while the first balancer has the old file", s.node("a").Addr, old)
-		s.reach("p")
-		s.run(time.Second)
-		s.want(name+": address while it is absent", s.node("a").Addr, restored)
+		s.want("the node may be dialed while one file is old", s.node("a").Reachable, false)
+		s.want("another node may be dialed", s.node("b").Reachable, true)
+		s.want("the note names the member", strings.Contains(fmt.Sprint(s.poolStatus().Notes), " on "+string(late)), true)
+		s.from(late, newLists)
+		s.passChecks()
+		s.want("the node may be dialed once all agree", s.node("a").Reachable, true)
+		s.want("its address", s.node("a").Addr, restored)
 	}
 }
 

@@ -139,7 +139,7 @@ func (c *clusterState) addPeerLists(cfg *core.Config, listings []core.Listing) (
 	if c.allKnowScopes() {
 		sources = newestListings(sources)
 	}
-	return &all, c.withoutOldAddresses(all.Pools, sources)
+	return &all, sources
 }
 
 // nodesFrom returns a copy of nodes with their sources attributed to the given balancer.

@@ -23,13 +23,6 @@ const (
 	maxPressure      = 0.9
 )
 
-// With concurrency: auto, a shorter wait already shows that the node has fewer slots than Roost assumes. The least such
-// wait is well above that for a warm container. Its pressure hardly lowers the load limit, but marks the node as strained.
-const (
-	leastQueueWait    = 50 * time.Millisecond
-	queueWaitPressure = 65535 / 50
-)
-
 // loadFields is the set of fields that carry load reports.
 const loadFields h1.FieldSet = 1<<h1.EndpointLoadMetrics | 1<<h1.LoadMetricsBin | 1<<h1.LoadMetricsJSON | 1<<h1.FXLBWait
 
@@ -55,15 +48,6 @@ func (r *report) add(id h1.FieldID, value string) {
 		load = parseORCA(id, value)
 	}
 	r.load = core.Load{Has: r.load.Has || load.Has, Pressure: max(r.load.Pressure, load.Pressure)}
-}
-
-// loadIn returns the reported load of a node in pool p.
-func (r *report) loadIn(p *core.PoolView) core.Load {
-	load := r.load
-	if r.wait >= leastQueueWait && p.Settings.Concurrency == core.AutoConcurrency {
-		load.Pressure = max(load.Pressure, queueWaitPressure)
-	}
-	return load
 }
 
 // parseWait parses a duration in Go's format, such as "1.5s" or "730ms".

@@ -339,7 +339,7 @@ func (x *Exchange) end(stage core.Stage, fault core.Fault, now mono.Time) core.S
 		until = now
 	}
 	o := core.Outcome{Stage: stage, Fault: fault, Status: x.status, Reused: x.Reused, Sent: x.Sent,
-		ResponseStarted: x.Answered, Busy: x.flags.busy, Nanos: int64(until.Sub(x.began)), Load: x.report.loadIn(x.Pool),
+		ResponseStarted: x.Answered, Busy: x.flags.busy, Nanos: int64(until.Sub(x.began)), Load: x.report.load,
 		NoKey: x.flags.keyGenerated, Client: x.Record.Client}
 	if x.GRPC() && o.Status != 0 {
 		o.CallFailed = blamesServer(x.ResBody.status)

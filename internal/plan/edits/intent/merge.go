@@ -264,6 +264,9 @@ func (m *merger) mergeNodes(offers []listedNode) {
 		return m.leaveOut(&o, nodeProblem(&o.Node, m.pool.Settings.AllowLinkLocal || o.strength == strengthConfiguration))
 	})
 	sharePorts(offers)
+	if m.pool.KeepsData() {
+		offers = m.withoutDisputed(offers)
+	}
 	var nodes []core.Node
 	m.indexOf = map[core.NodeID]int{}
 	byAddr := map[string]int{}

@@ -22,6 +22,30 @@ func (m *merger) dataPins(edited []core.PinIntent) []core.PinIntent {
 	return pins
 }
 
+// withoutDisputed removes the nodes to which two members' files or agents give different addresses, as while a restored store
+// is being announced. Nothing shows which machine has the current data, so the node counts as absent until the members agree.
+// offers must be in the order of listedNodes.
+func (m *merger) withoutDisputed(offers []listedNode) []listedNode {
+	first := map[core.NodeID]*listedNode{}
+	disputed := map[core.NodeID]bool{}
+	for i := range offers {
+		o := &offers[i]
+		best := first[o.ID]
+		if best == nil {
+			first[o.ID] = o
+			continue
+		}
+		isWrittenByOperator := o.strength == strengthConfiguration || o.strength == strengthAgent
+		isRival := o.strength == best.strength && o.Addr != best.Addr && !o.terminating
+		if isWrittenByOperator && isRival && !disputed[o.ID] {
+			disputed[o.ID] = true
+			m.notes.add("node %s is left out: it is at %s according to %s, but at %s according to %s; if one of these members is gone, run 'roost members forget'",
+				quoted(string(o.ID)), best.Addr, sourceAndMember(&best.Node), o.Addr, sourceAndMember(&o.Node))
+		}
+	}
+	return slices.DeleteFunc(offers, func(o listedNode) bool { return disputed[o.ID] })
+}
+
 // noteOverriddenPins notes each tenant that a command pins to another node than the configuration does. An operator who
 // has moved the tenant by editing the file would otherwise delete the copy that is still in use.
 func (m *merger) noteOverriddenPins(configured, inEffect map[string]core.PinIntent) {
@@ -29,7 +53,7 @@ func (m *merger) noteOverriddenPins(configured, inEffect map[string]core.PinInte
 		ignored := configured[key].Nodes
 		used := inEffect[key].Nodes
 		if len(ignored) > 0 && !slices.Equal(ignored, used) {
-			m.notes.add("key %s goes to node %s, because its pin by command overrides the configuration's pin to %s; 'roost keys unpin' removes the former",
+			m.notes.add("key %s goes to node %s, because its pin by command overrides the configuration's pin to %s; let both pins name the node that has its data",
 				quoted(key), used[0], ignored[0])
 		}
 	}
