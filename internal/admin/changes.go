@@ -109,7 +109,7 @@ func (r *router) changeRoutes() {
 			Key string `query:"key" required:"true" doc:"the key" example:"acme/billing"`
 		}) (*answerWithETag[api.Changed], error) {
 			done, err := r.change(ctx, in.ChangeParams, core.RemovePin{Pool: in.Pool, Key: in.Key})
-			if err == nil {
+			if err == nil && !in.DryRun {
 				done.Body.Warning = r.unpinWarning(in.Pool)
 			}
 			return done, err

@@ -22,8 +22,11 @@ func (f *finder) shards(p *core.PoolStatus) {
 		if n.Reason != core.ReasonUnlisted {
 			cause = "is not ready"
 		}
-		f.errorf("shard_absent", poolSubject(p.ID, n.ID), "Node %s of pool %s %s, so %s", n.ID, p.ID, cause, refusedTenants(p, n.ID)).
-			fix("Start it under that name, or compare the name with 'roost nodes%s'. If it is lost, restore its data on a node with the same name.", flag)
+		fix := "Start it under that name, or compare the name with 'roost nodes" + flag + "'. If it is lost, restore its data on a node with the same name."
+		if len(p.Notes) > 0 {
+			fix = "First see whether edit_ignored below gives the cause. Otherwise: " + fix
+		}
+		f.errorf("shard_absent", poolSubject(p.ID, n.ID), "Node %s of pool %s %s, so %s", n.ID, p.ID, cause, refusedTenants(p, n.ID)).fix("%s", fix)
 	}
 	for i := range p.Nodes {
 		n := &p.Nodes[i]

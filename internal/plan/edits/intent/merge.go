@@ -263,10 +263,10 @@ func (m *merger) mergeNodes(offers []listedNode) {
 	offers = slices.DeleteFunc(offers, func(o listedNode) bool {
 		return m.leaveOut(&o, nodeProblem(&o.Node, m.pool.Settings.AllowLinkLocal || o.strength == strengthConfiguration))
 	})
-	sharePorts(offers)
 	if m.pool.KeepsData() {
 		offers = m.withoutDisputed(offers)
 	}
+	sharePorts(offers)
 	var nodes []core.Node
 	m.indexOf = map[core.NodeID]int{}
 	byAddr := map[string]int{}

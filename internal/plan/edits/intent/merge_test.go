@@ -446,3 +446,33 @@ func TestPinByCommandThatOverridesTheFileIsNotedForStoredData(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyRoutedAddressesOfAShardAreDisputed(t *testing.T) {
+	type ports = map[string]uint16
+	for name, c := range map[string]struct {
+		routed   string
+		addr     string
+		ports    ports
+		disputed bool
+	}{
+		"same entry":                 {"web", "10.0.0.1:9", ports{"admin": 9, "web": 80}, false},
+		"another host":               {"web", "10.0.0.2:9", ports{"admin": 9, "web": 80}, true},
+		"another routed port":        {"web", "10.0.0.1:9", ports{"admin": 9, "web": 81}, true},
+		"another port without use":   {"web", "10.0.0.1:8", ports{"admin": 8, "web": 80}, false},
+		"another routed main port":   {"", "10.0.0.1:8", ports{"admin": 8, "web": 80}, true},
+		"a port that one file lacks": {"web", "10.0.0.1:9", ports{"admin": 9}, false},
+	} {
+		cfg := onePool("a=10.0.0.1:9")
+		pool := &cfg.Pools[0]
+		pool.Intent.Shards = []core.NodeID{"a"}
+		pool.Intent.Nodes[0].Ports = ports{"admin": 9, "web": 80}
+		pool.RoutedPorts = []string{c.routed}
+		ofPeer := listing("file", "a="+c.addr)
+		ofPeer.Source.From = "lb2"
+		ofPeer.Nodes[0].Ports = c.ports
+		pools, notes := Merge(cfg, nil, []core.Listing{ofPeer}, nil)
+		if addr := pools[0].Intent.Nodes[0].Addr; (addr == "") != c.disputed {
+			t.Errorf("%s: the shard has the address %q and the notes %q, want it disputed: %t", name, addr, notes, c.disputed)
+		}
+	}
+}

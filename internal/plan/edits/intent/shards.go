@@ -1,6 +1,7 @@
 package intent
 
 import (
+	"fmt"
 	"maps"
 	"slices"
 
@@ -36,14 +37,34 @@ func (m *merger) withoutDisputed(offers []listedNode) []listedNode {
 			continue
 		}
 		isWrittenByOperator := o.strength == strengthConfiguration || o.strength == strengthAgent
-		isRival := o.strength == best.strength && o.Addr != best.Addr && !o.terminating
-		if isWrittenByOperator && isRival && !disputed[o.ID] {
+		isRival := isWrittenByOperator && o.strength == best.strength && !o.terminating
+		if !isRival || disputed[o.ID] {
+			continue
+		}
+		if one, other := differingAddresses(&best.Node, &o.Node, m.pool.RoutedPorts); one != other {
 			disputed[o.ID] = true
 			m.notes.add("node %s is left out: it is at %s according to %s, but at %s according to %s; if one of these members is gone, run 'roost members forget'",
-				quoted(string(o.ID)), best.Addr, sourceAndMember(&best.Node), o.Addr, sourceAndMember(&o.Node))
+				quoted(string(o.ID)), one, sourceAndMember(&best.Node), other, sourceAndMember(&o.Node))
 		}
 	}
 	return slices.DeleteFunc(offers, func(o listedNode) bool { return disputed[o.ID] })
+}
+
+// differingAddresses returns the addresses that two entries of a node give for one of the routed ports, if they differ.
+// Otherwise it returns two empty strings. The port "" is that of the node's main address.
+func differingAddresses(a, b *core.Node, routed []string) (ofA, ofB string) {
+	host := hostOf(a.Addr)
+	mainDiffers := a.Addr != b.Addr && (len(routed) == 0 || slices.Contains(routed, ""))
+	if mainDiffers || host != hostOf(b.Addr) {
+		return a.Addr, b.Addr
+	}
+	for _, name := range routed {
+		bothHaveIt := a.Ports[name] != 0 && b.Ports[name] != 0
+		if bothHaveIt && a.Ports[name] != b.Ports[name] {
+			return fmt.Sprintf("%s:%d", host, a.Ports[name]), fmt.Sprintf("%s:%d", host, b.Ports[name])
+		}
+	}
+	return "", ""
 }
 
 // noteOverriddenPins notes each tenant that a command pins to another node than the configuration does. An operator who
