@@ -10,7 +10,7 @@
 //  4. A connection that was slow to open, or has outlasted its answer, is used only if the name still has its address.
 //  5. When a name loses an address, its Generation changes, and older connections get no further requests. That
 //     waits while the answers keep changing, because each then has only a part of the addresses. A name that
-//     does not exist loses its addresses when its last answer expires.
+//     does not exist keeps its open connections, unless it is that of a container.
 package hostnames
 
 import (

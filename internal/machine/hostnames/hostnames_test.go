@@ -222,21 +222,22 @@ func TestAnswerServesForItsLifetime(t *testing.T) {
 	}
 }
 
-func TestMissingNameLosesItsConnectionsWhenItsAnswerExpires(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
-		r := start(t, answers(0, "::1"))
-		r.Lookup(t.Context(), "a.test", 0)
-		r.query = gone
-		var got []uint32
-		for range 7 {
-			time.Sleep(time.Second)
+func TestMissingNameKeepsItsConnectionsUnlessItIsAContainer(t *testing.T) {
+	for addr, want := range map[string]uint32{"203.0.113.1": 0, containerAddr: 1} {
+		clocktest.Run(t, func(t *testing.T) {
+			r := start(t, answers(0, addr))
+			joinNetwork(t, r)
 			r.Lookup(t.Context(), "a.test", 0)
-			got = append(got, r.Generation("a.test"))
-		}
-		if want := "[0 0 0 0 1 1 1]"; fmt.Sprint(got) != want {
-			t.Errorf("generations after each second = %v, want %s", got, want)
-		}
-	})
+			r.query = gone
+			for second := range 20 {
+				time.Sleep(time.Second)
+				addrs, _ := r.Lookup(t.Context(), "a.test", 0)
+				if got := r.Generation("a.test"); got != want || addrs != nil {
+					t.Fatalf("%s, missing for %d s: generation %d and addresses %v, want generation %d and no address", addr, second, got, addrs, want)
+				}
+			}
+		})
+	}
 }
 
 func TestMissingNameIsNotQueriedForEachConnection(t *testing.T) {

@@ -44,7 +44,6 @@ type name struct {
 	addrs       []netip.Addr // of the last successful query
 	exists      bool         // it has addrs, and has not been reported missing since
 	isContainer bool         // see inContainerNetwork
-	confirmedAt time.Time    // of addrs; zero once a missing name has lost them
 	expiresAt   time.Time    // when a new connection needs a new query
 	overtakenAt map[netip.Addr]time.Time
 
@@ -82,7 +81,6 @@ func (n *name) setAddresses(answered []netip.Addr, isContainer bool) {
 	}
 	n.addrs = addrs
 	n.exists = true
-	n.confirmedAt = time.Now()
 }
 
 // rotates reports whether each answer seems to have only a part of the name's addresses.
@@ -104,14 +102,13 @@ func (n *name) endQuery(err error) {
 	n.expiresAt = n.answeredAt.Add(n.lifetime())
 }
 
-// noteMissing records that the name does not exist. Its open connections stay in use until its last answer expires,
-// because the report may be a brief error. They must not stay longer, because the last ones may lead to the next owner of the address.
+// noteMissing records that the name does not exist. Its open connections stay in use, because the resolver may only have lost
+// its records. Those of a container do not, because the last ones may lead to the next owner of its address.
 func (n *name) noteMissing() {
-	n.exists = false
-	if !n.confirmedAt.IsZero() && time.Since(n.confirmedAt) >= n.lifetime() {
-		n.confirmedAt = time.Time{}
+	if n.exists && n.isContainer {
 		n.generation++
 	}
+	n.exists = false
 }
 
 func (n *name) lifetime() time.Duration {
