@@ -9,8 +9,7 @@ import (
 
 // A node may accept a request first, and read its body afterwards. The exchange ends with the response, so the node
 // would get only the start of the body. A short success therefore waits until the upload ends, or until the
-// ordinary timeout for a body expires: the listener's if the client pauses, and the pool's if the node does. An upload of
-// unknown length may never end, so its response waits only for the pool's head timeout.
+// ordinary timeout for a body expires: the listener's if the client pauses, and the pool's if the node does.
 //
 // The upload does not simply outlast the response, because many clients stop sending once they have a response.
 
@@ -37,13 +36,9 @@ func (l *loop) holdResponse(ex *exchange, input []byte) bool {
 	}
 	u.early = responseHeld
 	l.saveInput(node, input)
-	switch timeout := ex.Settings().HeadTimeout; {
-	case ex.res.Status >= 300:
+	ex.headDeadline = never
+	if ex.res.Status >= 300 {
 		ex.headDeadline = l.now.Add(maxRedirectHold)
-	case timeout > 0 && ex.req.Chunked:
-		ex.headDeadline = l.now.Add(timeout)
-	default:
-		ex.headDeadline = never
 	}
 	l.limitUnsent(node)
 	l.extendHold(ex)

@@ -122,20 +122,25 @@ func TestEarlyResponseWaitsWhileABlockedSocketStillDelivers(t *testing.T) {
 	}
 }
 
-func TestEndlessUploadGetsItsResponseAfterTheHeadTimeout(t *testing.T) {
-	const timeout = 10 * time.Second
-	s := newSessionLoop(t, func(s *setup) { s.pool.HeadTimeout = timeout })
+func TestEarlyResponseWaitsForAChunkedUploadBeyondTheHeadTimeout(t *testing.T) {
+	const chunks = 30
+	s := newSessionLoop(t, func(s *setup) { s.pool.HeadTimeout = 10 * time.Second })
 	client := s.send(1<<20, "POST /k HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n")
-	s.node(0).receive([]byte("HTTP/1.1 204 No Content\r\n\r\n"))
+	node := s.node(0)
+	node.receive([]byte("HTTP/1.1 204 No Content\r\n\r\n"))
 	s.settle()
-	var waited time.Duration
-	for ; waited < 2*timeout && len(client.out) == 0; waited += time.Second {
+	for range chunks {
 		s.pass(time.Second)
 		client.receive([]byte("1\r\n~\r\n"))
 		s.settle()
 	}
-	if got := replyOn(client); got.status != 204 || waited != timeout {
-		t.Errorf("the client received %+v after %v, want the 204 after %v", got, waited, timeout)
+	if len(client.out) > 0 {
+		t.Fatalf("the client received %q during its upload, want no response yet", client.out)
+	}
+	client.receive([]byte("0\r\n\r\n"))
+	s.settle()
+	if n, got := bytes.Count(node.out, []byte("~")), replyOn(client); n != chunks || got.status != 204 {
+		t.Errorf("the node received %d bytes of the body, and the client %+v; want %d and the 204", n, got, chunks)
 	}
 }
 
