@@ -476,3 +476,22 @@ func TestOnlyRoutedAddressesOfAShardAreDisputed(t *testing.T) {
 		}
 	}
 }
+
+func TestShardIsDisputedAlthoughItsFirstAgentLacksTheRoutedPort(t *testing.T) {
+	for secondPort, wantDisputed := range map[uint16]bool{80: false, 81: true} {
+		cfg := onePool()
+		cfg.Pools[0].Intent.Shards = []core.NodeID{"a"}
+		cfg.Pools[0].RoutedPorts = []string{"web"}
+		var agents []core.Listing
+		for i, ports := range []map[string]uint16{{"api": 9}, {"web": 80}, {"web": secondPort}} {
+			l := listing("agent", "a=10.0.0.1:9")
+			l.Source.From = core.MemberID(fmt.Sprint("host", i))
+			l.Nodes[0].Ports = ports
+			agents = append(agents, l)
+		}
+		pools, notes := Merge(cfg, nil, agents, nil)
+		if addr := pools[0].Intent.Nodes[0].Addr; (addr == "") != wantDisputed {
+			t.Errorf("with the ports 80 and %d, the shard has the address %q and the notes %q, want it disputed: %t", secondPort, addr, notes, wantDisputed)
+		}
+	}
+}

@@ -27,27 +27,33 @@ func (m *merger) dataPins(edited []core.PinIntent) []core.PinIntent {
 // is being announced. Nothing shows which machine has the current data, so the node counts as absent until the members agree.
 // offers must be in the order of listedNodes.
 func (m *merger) withoutDisputed(offers []listedNode) []listedNode {
-	first := map[core.NodeID]*listedNode{}
+	strongest := map[core.NodeID][]*listedNode{} // all of them, because each may have only some of the node's ports
 	disputed := map[core.NodeID]bool{}
 	for i := range offers {
 		o := &offers[i]
-		best := first[o.ID]
-		if best == nil {
-			first[o.ID] = o
-			continue
-		}
+		earlier := strongest[o.ID]
 		isWrittenByOperator := o.strength == strengthConfiguration || o.strength == strengthAgent
-		isRival := isWrittenByOperator && o.strength == best.strength && !o.terminating
-		if !isRival || disputed[o.ID] {
-			continue
+		isRival := len(earlier) > 0 && isWrittenByOperator && o.strength == earlier[0].strength && !o.terminating
+		if len(earlier) == 0 || isRival {
+			strongest[o.ID] = append(earlier, o)
 		}
-		if one, other := differingAddresses(&best.Node, &o.Node, m.pool.RoutedPorts); one != other {
-			disputed[o.ID] = true
-			m.notes.add("node %s is left out: it is at %s according to %s, but at %s according to %s; if one of these members is gone, run 'roost members forget'",
-				quoted(string(o.ID)), one, sourceAndMember(&best.Node), other, sourceAndMember(&o.Node))
+		if isRival && !disputed[o.ID] {
+			disputed[o.ID] = m.noteDispute(earlier, o)
 		}
 	}
 	return slices.DeleteFunc(offers, func(o listedNode) bool { return disputed[o.ID] })
+}
+
+// noteDispute adds a note if o gives its node another address than one of the earlier entries, and reports whether it did.
+func (m *merger) noteDispute(earlier []*listedNode, o *listedNode) bool {
+	for _, e := range earlier {
+		if one, other := differingAddresses(&e.Node, &o.Node, m.pool.RoutedPorts); one != other {
+			m.notes.add("node %s is left out: it is at %s according to %s, but at %s according to %s; if one of these members is gone, run 'roost members forget'",
+				quoted(string(o.ID)), one, sourceAndMember(&e.Node), other, sourceAndMember(&o.Node))
+			return true
+		}
+	}
+	return false
 }
 
 // differingAddresses returns the addresses that two entries of a node give for one of the routed ports, if they differ.
