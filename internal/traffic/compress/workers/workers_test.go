@@ -4,6 +4,7 @@ import (
 	"context"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost/internal/testkit/clocktest"
@@ -59,6 +60,7 @@ func TestLoopsBorrowTheEncoderOfAnIdleWorker(t *testing.T) {
 			for range 10 {
 				expect("while only loops use the encoder", limit, true)
 				<-time.After(keepEncoderFor / 2)
+				synctest.Wait() // the worker's check for idleness may be due at the same time, and takes its lock
 			}
 			<-freed
 			expect("after the encoder was released", limit, false)
