@@ -51,8 +51,13 @@ image: ## build bin/roost-image.tar, an OCI image of static binaries for IMAGE_A
 	$(GO) run ./packaging/image -version $(or $(VERSION),v$(NUMBER)) -arch $(IMAGE_ARCH) -binary $(BIN)/roost-linux-ARCH -o $(BIN)/roost-image.tar
 
 .PHONY: release
-release: ## archives, deb, rpm, image, manifests, SBOM and checksums of this commit, in OUT; see docs/dev/contributing.md
+release: ## archives, deb, rpm, image, manifests, SBOM and checksums of this commit, in OUT, and its fixture; see docs/dev/contributing.md
 	$(GO) run -C packaging/release . -source ../.. -o '$(OUT)' -version '$(VERSION)' -image '$(IMAGE)' -only '$(ONLY)' $(if $(TRIAL),-trial)
+	$(if $(TRIAL)$(ONLY)$(filter-out v$(NUMBER),$(VERSION)),,$(MAKE) --no-print-directory fixture)
+
+.PHONY: fixture
+fixture: ## write the fixture of this version's stored data to e2e/testdata/stored; skipped without PostgreSQL, MariaDB, etcd and node
+	$(GO) test ./e2e -count=1 -parallel 8 -v -run '^TestStoredDataOfThisVersionOpens$$' -stored.release $(NUMBER) | grep -vE '^ *(=== |--- PASS)'
 
 .PHONY: module
 module: ## rename the Go module, once: make module NAME=host/owner/roost

@@ -78,11 +78,15 @@ func (o *origin) readVersion() error {
 	return nil
 }
 
+// newFixture matches the line of git status for the fixture that an earlier make release has left. It is not part of a release.
+var newFixture = regexp.MustCompile(`(?m)^\?\? e2e/testdata/stored/.*\.zip\n?`)
+
 func (o *origin) askGit(epoch *string) error {
 	changed, err := o.run(nil, "git", "status", "--porcelain")
 	if err != nil {
 		return err
 	}
+	changed = newFixture.ReplaceAllString(changed, "")
 	if changed != "" {
 		return fmt.Errorf("the checkout has changes; commit or remove them:\n%s", changed)
 	}

@@ -21,6 +21,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -62,7 +63,7 @@ type Server struct {
 	cmd     *exec.Cmd // nil if the server is not running
 	ended   chan error
 	log     *os.File
-	made    int // number of databases created
+	made    atomic.Int64 // number of databases created
 	options []string
 }
 
@@ -247,8 +248,7 @@ func (s *Server) Log() string {
 // Database creates an empty database and returns its URL.
 func (s *Server) Database() string {
 	s.t.Helper()
-	s.made++
-	name := fmt.Sprint("db", s.made)
+	name := fmt.Sprint("db", s.made.Add(1))
 	s.Exec("", "CREATE DATABASE "+name)
 	return s.URL("127.0.0.1:"+strconv.Itoa(s.Port), name)
 }

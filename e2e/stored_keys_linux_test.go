@@ -1,0 +1,185 @@
+package e2e
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"roost/internal/core"
+	"roost/internal/testkit/waittest"
+)
+
+// storedSessions has remembered keys, sessions with the application's cookie, and sessions with Roost's cookie.
+const storedSessions = `
+pools:
+  remembered: { nodes: [ NODES ], health: { probe: none }, remember: 24h }
+  app: { nodes: [ NODES ], health: { probe: none } }
+  own: { nodes: [ NODES ], health: { probe: none } }
+routes:
+  - { match: { path: /remembered/* }, pool: remembered, key: path }
+  - { match: { path: /app/* }, pool: app, key: "cookie:session" }
+  - { match: { path: /own/* }, pool: own, key: "cookie:lb", on_missing_key: set_cookie }`
+
+// logIn opens sessions at a path that sets a cookie. A session's node is that of its second request.
+func logIn(t *testing.T, m *member, prefix string, count int) (visits []storedVisit) {
+	t.Helper()
+	client := newClient(t, false)
+	defer client.CloseIdleConnections()
+	for range count {
+		login, _ := get(t, client, m.url(prefix+"/login"))
+		if len(login.Cookies()) == 0 {
+			t.Fatalf("%s/login has set no cookie", prefix)
+		}
+		cookie := login.Cookies()[0]
+		v := storedVisit{Path: prefix + "/page", Cookie: cookie.Name + "=" + cookie.Value}
+		v.Node = v.nodeAt(t, client, m)
+		visits = append(visits, v)
+	}
+	return visits
+}
+
+// addStoredNode adds a node to a pool, and waits until new keys reach it.
+func addStoredNode(t *testing.T, m *member, pool string, number int) {
+	t.Helper()
+	m.must(t, "nodes", "add", storedNode(number), "--pool", pool)
+	round := 0
+	waittest.For(t, fmt.Sprintf("new keys reach n%d", number), func() bool {
+		round++
+		visits := visitPaths(t, m, fmt.Sprintf("/%s/new-%d-%d-", pool, number, round), 1)
+		return visits[0].Node == fmt.Sprint("n", number)
+	})
+}
+
+// fillSessions leaves some sessions in the file choices, and others only in its journal.
+func fillSessions(t *testing.T, f *fixture) {
+	m := newStoredMember(t, storedSessions)
+	boot(t, m)
+	visits := visitPaths(t, m, "/remembered/", storedKeyCount)
+	addStoredNode(t, m, "remembered", 4) // the table now differs from the remembered nodes
+	visits = slices.Concat(visits, logIn(t, m, "/app", 50), logIn(t, m, "/own", 50))
+	if f.since("0.4.0") { // the cookie names its node
+		addStoredNode(t, m, "own", 4)
+	}
+	m.stopCleanly(t)
+	if f.since("0.5.0") {
+		boot(t, m)
+		visits = append(visits, logIn(t, m, "/app", 50)...)
+		awaitJournal(t, m)
+		m.kill()
+	}
+	f.keepState(t, m.state)
+	f.writeJSON(t, "visits.json", visits)
+}
+
+// awaitJournal waits until the journal has all sessions so far. The first write that ends may have begun before the last of
+// them, so it waits for two.
+func awaitJournal(t *testing.T, m *member) {
+	size := func() int {
+		text, _ := os.ReadFile(filepath.Join(m.state, "choices.journal")) // missing before the first write
+		return len(text)
+	}
+	for range 2 {
+		before := size()
+		logIn(t, m, "/app", 1)
+		waittest.For(t, "the journal grows", func() bool { return size() > before })
+	}
+}
+
+func (f *fixture) visits(t *testing.T) (visits []storedVisit) {
+	f.readJSON(t, "visits.json", &visits)
+	return visits
+}
+
+func checkSessions(t *testing.T, f *fixture) {
+	m := newStoredMember(t, storedSessions)
+	f.restoreState(t, m.state)
+	boot(t, m)
+	wantSameNodes(t, m, f.visits(t))
+}
+
+const storedRooms = `
+loops: 1 # each loop looks for large groups by itself
+routes: [ { match: { path: "/{kind}/{room}" }, key: "{room}", pool: default } ]
+pools:
+  default: { nodes: [ NODES ], health: { probe: none }, owner: available, moves: { every: "off" } }`
+
+// fillRooms drains a node with open connections, so that the table gets moved slots, and an exception for a large group.
+func fillRooms(t *testing.T, f *fixture) {
+	m := newStoredMember(t, storedRooms)
+	m.bin = roostBinary(t)
+	boot(t, m)
+	site := &featureSite{members: []*member{m}}
+	site.moveGroups(t, m)
+	visits := visitPaths(t, m, "/pages/k", storedKeyCount)
+	visits = append(visits, storedVisit{Path: "/pages/" + largeRoom, Node: string(m.largeRoomAt(t).Homes[0])})
+	m.stopCleanly(t)
+	f.keepState(t, m.state)
+	f.writeJSON(t, "visits.json", visits)
+}
+
+func checkRooms(t *testing.T, f *fixture) {
+	m := newStoredMember(t, storedRooms)
+	f.restoreState(t, m.state)
+	boot(t, m)
+	if at := m.largeRoomAt(t); at.Exception != core.MovedGroup.String() {
+		t.Errorf("the large room is %+v, want the exception %s", at, core.MovedGroup)
+	}
+	wantSameNodes(t, m, f.visits(t))
+}
+
+// storedGroups keeps sleeping tenants on their nodes. Only the table and the file groups record where their data lies.
+const storedGroups = `
+pools:
+  tenants: { nodes: [ NODES ], health: { probe: none }, owner: available, moves: { when: idle, remember: 8760h } }`
+
+func fillGroups(t *testing.T, f *fixture) {
+	m := newStoredMember(t, storedGroups)
+	boot(t, m)
+	visits := visitPaths(t, m, "/tenants/early-", storedKeyCount/2)
+	addStoredNode(t, m, "tenants", 4)
+	visits = append(visits, visitPaths(t, m, "/tenants/late-", storedKeyCount/2)...)
+	m.stopCleanly(t)
+	f.keepState(t, m.state)
+	f.writeJSON(t, "visits.json", visits)
+}
+
+// checkGroups adds a node before any tenant returns, so the stored groups alone keep the tenants from moving to it.
+func checkGroups(t *testing.T, f *fixture) {
+	m := newStoredMember(t, storedGroups)
+	f.restoreState(t, m.state)
+	boot(t, m)
+	addStoredNode(t, m, "tenants", 5)
+	wantSameNodes(t, m, f.visits(t))
+}
+
+const storedData = `
+routes: [ { match: { path: "/{tenant}" }, key: "{tenant}", pool: default } ]
+pools:
+  default: { nodes: [ NODES ], health: { probe: none }, keeps: data, shards: [ n1, n2, n3 ] }`
+
+// fillData pins some tenants to a node that is no shard.
+func fillData(t *testing.T, f *fixture) {
+	const pinned = 3
+	m := newStoredMember(t, storedData)
+	boot(t, m)
+	m.must(t, "nodes", "add", storedNode(4))
+	for k := range pinned {
+		m.must(t, "keys", "pin", fmt.Sprint("tenant", k), "n4")
+	}
+	visits := visitPaths(t, m, "/tenant", storedKeyCount)
+	if last := visits[pinned-1]; last.Node != "n4" {
+		t.Fatalf("the pinned tenant %s is on %s, want n4", last.Path, last.Node)
+	}
+	m.stopCleanly(t)
+	f.keepState(t, m.state)
+	f.writeJSON(t, "visits.json", visits)
+}
+
+func checkData(t *testing.T, f *fixture) {
+	m := newStoredMember(t, storedData)
+	f.restoreState(t, m.state)
+	boot(t, m)
+	wantSameNodes(t, m, f.visits(t))
+}
