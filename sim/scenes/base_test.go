@@ -11,7 +11,7 @@ import (
 	"roost/e2e/releasetest"
 )
 
-// The models are also compiled in earlier releases, whose internal packages difftest.
+// The models are also compiled in the latest release, whose internal packages may differ.
 func TestModelsImportNoInternalPackage(t *testing.T) {
 	err := filepath.WalkDir(".", func(path string, d fs.DirEntry, err error) error {
 		if err != nil || !isModel(path, d) {
@@ -37,7 +37,7 @@ func TestModelsCompileInTheLatestRelease(t *testing.T) {
 	if testing.Short() {
 		t.Skip("compiles a release; run make long")
 	}
-	release := releasetest.Source(t, releasetest.Latest())
+	release := releasetest.Source(t)
 	t.Chdir("../..")
 	if err := copyModels(release); err != nil {
 		t.Fatal(err)

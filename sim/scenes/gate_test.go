@@ -21,6 +21,8 @@ var record = flag.Bool("record", false, "store the figures of this tree, after a
 
 const gateScenes = "0:200"
 
+const gateFigures = "testdata/figures.txt"
+
 func playRoost(s scene.Scene, seed uint64) (play.Figures, error) {
 	f, err := play.Play(play.Run{Scene: s, Program: play.Roost, Seed: seed}, nil)
 	// Rounded figures are short to store, and equal ones end a comparison after one seed.

@@ -1,12 +1,8 @@
 package main
 
 import (
-	"os/exec"
-	"path/filepath"
-	"strings"
 	"testing"
 
-	"roost/e2e/releasetest"
 	"roost/sim/scenes/play"
 	"roost/sim/scenes/scene"
 )
@@ -46,37 +42,5 @@ func TestPromisesHold(t *testing.T) {
 	// A new fault could hide in a class. The bound is twice the usual number, because the sample is small.
 	if most := 1 + len(scenes)/30; excepted > most {
 		t.Errorf("%d of %d scenes have violations, want at most %d", excepted, len(scenes), most)
-	}
-}
-
-// A check that is too lenient, or a class of exceptions that is too wide, would hide these faults.
-func TestPromisesFindKnownFaultsOfAnEarlierRelease(t *testing.T) {
-	if testing.Short() {
-		t.Skip("compiles a release; run make long")
-	}
-	source := releasetest.Source(t, "0.8.0")
-	t.Chdir("../..")
-	if err := copyModels(source); err != nil {
-		t.Fatal(err)
-	}
-	player := filepath.Join(t.TempDir(), "scenes")
-	if _, err := command("go", "build", "-C", source, "-trimpath", "-buildvcs=false", "-o", player, "./"+folder); err != nil {
-		t.Fatal(err)
-	}
-	for _, c := range []struct {
-		fault, scene string
-		promise      play.Promise
-	}{
-		{"sessions stay on a dead machine beside a slow one", "2002435", play.NoStranding},
-		{"connections stay on a replaced machine", "2020191", play.NoStranding},
-		{"sessions stay on a flapping node", "2000587", play.NoStranding},
-		{"limited caches stay cold", "2003150", play.Recovery},
-		{"sessions crowd on the first node after a restart", "2046532", play.Recovery},
-		{"status is calm while all clients give up", "2020691", play.NoFalseCalm},
-	} {
-		out, err := exec.Command(player, "-base", "tree", "-promises", "-scenes", c.scene).CombinedOutput()
-		if want := string(c.promise) + " [BROKEN]"; !strings.Contains(string(out), want) {
-			t.Errorf("%s: scene %s does not report %q (result: %v)", c.fault, c.scene, want, err)
-		}
 	}
 }

@@ -46,7 +46,7 @@ func (o *observer) countForStatus(t *try) {
 	}
 }
 
-// alarms returns the codes of the problems that status lists. It needs roost_status.go, which older releases lack.
+// alarms returns the codes of the problems that status lists. Only Roost has a status.
 func (o *observer) alarms() []string {
 	if balancers, ok := o.balancers.(interface{ alarms() []string }); ok {
 		return balancers.alarms()

@@ -43,7 +43,10 @@ type observer struct {
 
 // Check plays a run through Roost, and returns the first violation of each promise, and of each of its exceptions.
 func Check(r Run, timeline io.Writer) ([]Violation, error) {
-	w := newWorld(r, timeline)
+	return newWorld(r, timeline).checkPromises()
+}
+
+func (w *world) checkPromises() ([]Violation, error) {
 	o := &observer{world: w, histories: map[*node]*history{}}
 	o.recovery.fullAt = map[*node]float64{}
 	o.stranded.runs = map[int]*failureRun{}

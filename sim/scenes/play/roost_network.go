@@ -337,7 +337,6 @@ func (n *network) Unacked(fd int32, _ bool) bool {
 	return s.lostAt > 0 && n.now-s.lostAt > firstRetransmission
 }
 
-// Silence is not called by releases up to 0.8.0.
 func (n *network) Silence(fd int32) time.Duration {
 	s := n.sockets[fd]
 	const keepAlive = 15
