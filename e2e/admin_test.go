@@ -42,7 +42,7 @@ func TestAdminAPIReportsTrafficAndEvents(t *testing.T) {
 	for _, n := range s.Pools[0].Nodes {
 		requests += n.Requests
 		slots += n.Slots
-		if n.InFlight != 0 || n.Duty != "up" || n.Effective != 1 {
+		if n.InFlight != 0 || n.AdminState != "up" || n.Effective != 1 {
 			t.Errorf("status of an idle node = %+v, want no requests in flight, duty up and effective weight 1", n)
 		}
 	}
@@ -134,8 +134,8 @@ func TestAccessLogHasClientNodeAndReason(t *testing.T) {
 // metricNames lists the series that dashboards and alerts depend on. All must exist after some traffic.
 var metricNames = []string{"roost_requests_total", "roost_response_bytes_total", "roost_request_duration_seconds",
 	"roost_node_duration_seconds", "roost_connections_active", "roost_pool_in_flight", "roost_pool_waiting", "roost_spills_total",
-	"roost_retries_total", "roost_no_healthy_node_requests_total", "roost_panics_total", "roost_table_epoch", "roost_table_slots", "roost_node_up", "roost_node_weight",
+	"roost_retries_total", "roost_no_healthy_node_requests_total", "roost_table_epoch", "roost_table_slots", "roost_node_up", "roost_node_weight",
 	"roost_node_pressure_ratio", "roost_node_in_flight", "roost_node_connections", "roost_node_requests_total",
-	"roost_node_connect_failures_total", "roost_node_broken_total", "roost_node_errors_total", "roost_access_log_dropped_total",
+	"roost_node_connect_failures_total", "roost_node_connection_resets_total", "roost_node_errors_total", "roost_access_log_dropped_total",
 	"roost_config_info", "roost_config_last_reload_success", "roost_config_last_reload_timestamp_seconds", "roost_store_up",
 	"roost_revision", "roost_events_total", "roost_node_duty", "roost_admin_requests_total", "roost_build_info", "process_resident_memory_bytes", "go_goroutines"}

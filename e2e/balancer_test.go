@@ -210,7 +210,7 @@ func (b *balancer) awaitNode(t testing.TB, id string, whole bool) core.NodeStatu
 		if (whole && n.Effective >= n.Weight) || (!whole && n.Effective == 0) {
 			return ""
 		}
-		return fmt.Sprintf("node %s has effective weight %v of %v (verdict %s, reason %q), want %s", id, n.Effective, n.Weight, n.Verdict, n.Reason,
+		return fmt.Sprintf("node %s has effective weight %v of %v (health %s, reason %q), want %s", id, n.Effective, n.Weight, n.Health, n.Reason,
 			map[bool]string{true: "its full weight", false: "0"}[whole])
 	})
 	return n

@@ -269,7 +269,7 @@ func TestRoostNginxAndHAProxyRedirectAlike(t *testing.T) {
 				t.Fatal(err)
 			}
 			listeners := fmt.Sprintf(`a: { address: %q, tls: { certificates: [ { cert: %q, key: %q } ] } }, plain: { address: %q, redirect: "https:8443" },
-  trusting: { address: %q, redirect: https, trusted_proxies: 127.0.0.0/8 }, wary: { address: %q, redirect: https, trust: 10.0.0.0/8 }`, porttest.Free(t), cert.cert, cert.key, plain, trusting, wary)
+  trusting: { address: %q, redirect: https, trusted_proxies: 127.0.0.0/8 }, wary: { address: %q, redirect: https, trusted_proxies: 10.0.0.0/8 }`, porttest.Free(t), cert.cert, cert.key, plain, trusting, wary)
 			if name == "roost" {
 				b := serveConfig(t, 4, fmt.Sprintf("admin: { listen: ADMIN }\nlisteners: { %s }\n"+onlyNode, listeners, node))
 				b.status(t)

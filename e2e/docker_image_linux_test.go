@@ -70,7 +70,7 @@ func (e *dockerEngine) awaitPool(t *testing.T, container, problem string, nodes 
 		var got []string
 		for _, n := range s.Pools[0].Nodes {
 			name := string(n.ID)
-			if n.Verdict != core.Healthy.Verdict() {
+			if n.Health != core.Healthy.String() {
 				name += " (not healthy)"
 			}
 			got = append(got, name)

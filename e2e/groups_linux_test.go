@@ -61,8 +61,8 @@ func TestGroupsOfRealClientsStayTogether(t *testing.T) {
 	step("drained node killed", ifMoved(0), func(t *testing.T) {
 		s.killServer("n3")
 		waittest.Until(t, func() string {
-			if n := s.members[0].nodeStatus(t, "n3"); n.Verdict != "dead" {
-				return fmt.Sprintf("the killed node n3 has the verdict %q, want dead", n.Verdict)
+			if n := s.members[0].nodeStatus(t, "n3"); n.Health != "unhealthy" {
+				return fmt.Sprintf("the killed node n3 has the verdict %q, want dead", n.Health)
 			}
 			return ""
 		})

@@ -154,8 +154,8 @@ func (s *deviceSite) awaitCluster(t testing.TB) {
 	waittest.Until(t, func() string {
 		for _, m := range s.members {
 			for _, n := range m.status(t).Pools[0].Nodes {
-				if n.Verdict != "well" {
-					return fmt.Sprintf("%s has the verdict %q for node %s (%s), want well", m.name, n.Verdict, n.ID, n.Reason)
+				if n.Health != "healthy" {
+					return fmt.Sprintf("%s has the verdict %q for node %s (%s), want well", m.name, n.Health, n.ID, n.Reason)
 				}
 			}
 		}

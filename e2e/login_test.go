@@ -115,7 +115,7 @@ admin: { listen: "ADMIN" }
 			origin+"/api/v1/session", secret), nil)
 		p.open(link.URL).await(showsView) // neither the frame nor the request has consumed the link
 	})
-	if n := b.nodeStatus(t, "alpha"); n.Duty == "draining" {
+	if n := b.nodeStatus(t, "alpha"); n.AdminState == "draining" {
 		t.Errorf("a refused request or a dry run has drained %+v", n)
 	}
 

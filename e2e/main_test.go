@@ -12,8 +12,6 @@ import (
 	"syscall"
 	"testing"
 	"time"
-
-	"roost/e2e/releasetest"
 )
 
 // patience bounds every wait for an event that takes milliseconds on an idle machine.
@@ -31,7 +29,6 @@ func TestMain(m *testing.M) {
 		os.Exit(nodeMain(name))
 	}
 	flag.StringVar(&binDir, "programs", "", "the `folder` of built programs, shared with other test processes; default: a temporary one")
-	flag.Var(&testedReleases, "releases", "the `set` of earlier releases to test with: all, or ends (the first and the latest)")
 	flag.Parse()
 	if testing.Short() {
 		fmt.Println("SKIP: end-to-end tests run without -short")
@@ -57,9 +54,6 @@ func run(m *testing.M) int {
 
 // binDir holds the programs that tests build. It is set once, before any test.
 var binDir string
-
-// testedReleases limits forReleases. It is set once, before any test.
-var testedReleases = releasetest.Every
 
 // shared returns the path of a file or folder in binDir. The first test that needs it calls create, in whichever process it runs,
 // and the others wait.

@@ -104,14 +104,6 @@ scrape_configs: [ { job_name: roost, static_configs: [ { targets: [ %q ] } ] } ]
 			t.Errorf("the rules or the dashboard use the metric %s, which the balancer does not export", name[1])
 		}
 	}
-	for old, now := range map[string]string{"roost_panics_total": "roost_no_healthy_node_requests_total", "roost_node_broken_total": "roost_node_connection_resets_total"} {
-		series := func(name string) string {
-			return strings.ReplaceAll(strings.Join(regexp.MustCompile(`(?m)^`+name+`\{.*`).FindAllString(live, -1), "\n"), name, "")
-		}
-		if series(old) == "" || series(old) != series(now) || !regexp.MustCompile("# HELP "+old+" .*"+now).MatchString(live) {
-			t.Errorf("want %s to have the same series as %s, and a HELP line that names it\nold:\n%s\nnew:\n%s", old, now, series(old), series(now))
-		}
-	}
 	mustRun(t, "", "sh", "-c", `"$0" check metrics <"$1"`, program(t, "promtool"), dir.write(t, "metrics", []byte(live)))
 }
 

@@ -53,8 +53,8 @@ func drainNodeUnderLoad(t testing.TB) {
 	if code != 0 {
 		t.Fatalf("roost nodes drain n2 --wait: exit code %d, want 0\n%s%s", code, out, stderr)
 	}
-	if n := b.nodeStatus(t, "n2"); n.InFlight != 0 || n.Duty != "draining" {
-		t.Errorf("after the drain, n2 is %s with %d requests in flight, want draining with 0", n.Duty, n.InFlight)
+	if n := b.nodeStatus(t, "n2"); n.InFlight != 0 || n.AdminState != "draining" {
+		t.Errorf("after the drain, n2 is %s with %d requests in flight, want draining with 0", n.AdminState, n.InFlight)
 	}
 	l.begun(t, rate)
 	if n := started.Load() - atDrain; n != 0 {
@@ -137,7 +137,7 @@ func TestOperatorChangesSurviveAKill(t *testing.T) {
 		}
 		s := b.status(t)
 		for _, n := range s.Pools[0].Nodes {
-			summary += fmt.Sprintf("%s %v %s %v; ", n.ID, n.Weight, n.Duty, n.Sources)
+			summary += fmt.Sprintf("%s %v %s %v; ", n.ID, n.Weight, n.AdminState, n.Sources)
 		}
 		return homes, summary + fmt.Sprint(s.Revision, s.Pools[0].Homes, s.Pools[0].Pins, s.Pools[0].Digest) + b.keyAt(t, "/pinned")[:40]
 	}
@@ -155,8 +155,8 @@ func TestOperatorChangesSurviveAKill(t *testing.T) {
 			}
 		}
 	}
-	if got := b.nodeStatus(t, "n3"); got.Duty != "draining" || got.Held == nil || got.Held.Cause != "operator" {
-		t.Errorf("after the restart, n3 is %s with hold %+v, want draining with the cause operator", got.Duty, got.Held)
+	if got := b.nodeStatus(t, "n3"); got.AdminState != "draining" || got.Held == nil || got.Held.Cause != "operator" {
+		t.Errorf("after the restart, n3 is %s with hold %+v, want draining with the cause operator", got.AdminState, got.Held)
 	}
 	var at struct {
 		Exception string

@@ -24,9 +24,9 @@ func buildDeb(t *testing.T) string {
 	return fmt.Sprintf("%s/bin/release/roost_%s_%s.deb", source, packageVersion[1:], runtime.GOARCH)
 }
 
-// releasedDeb returns a package with the binary, units and scripts of a release, and the other files of deb. The release's
+// releasedDeb returns a package with the binary, units and scripts of the latest release, and the other files of deb. The release's
 // own tool would compile for four platforms.
-func releasedDeb(t *testing.T, deb, number, binary string) string {
+func releasedDeb(t *testing.T, deb string) string {
 	dir := t.TempDir()
 	mustRun(t, dir, "sh", "-ec", `
 dpkg-deb --raw-extract "$0" tree
@@ -41,7 +41,7 @@ done
 chmod 644 etc/roost/roost.yaml # its group does not exist here
 rm DEBIAN/md5sums
 sed -i 's/^Version: .*/Version: 1.0.0/' DEBIAN/control
-dpkg-deb -Znone --build . ../old.deb`, deb, binary, filepath.Join(releasetest.Source(t, number), "packaging"))
+dpkg-deb -Znone --build . ../old.deb`, deb, releasedBinary(t), filepath.Join(releasetest.Source(t), "packaging"))
 	return dir + "/old.deb"
 }
 

@@ -485,8 +485,8 @@ func (b *balancer) awaitHealthy(t *testing.T, nodes ...string) {
 	t.Helper()
 	waittest.Until(t, func() string {
 		for _, id := range nodes {
-			if n := b.nodeStatus(t, id); n.Verdict != "well" {
-				return fmt.Sprintf("node %s is %s, want well: %s", id, n.Verdict, n.Reason)
+			if n := b.nodeStatus(t, id); n.Health != "healthy" {
+				return fmt.Sprintf("node %s is %s, want well: %s", id, n.Health, n.Reason)
 			}
 		}
 		return ""

@@ -146,8 +146,8 @@ func TestANodeThatIsOutOfReachIsReachedThroughAnotherBalancer(t *testing.T) {
 			}
 			for _, p := range st.Pools {
 				for _, n := range p.Nodes {
-					if n.Verdict != "well" {
-						return fmt.Sprintf("node %s is %s, want well", n.ID, n.Verdict)
+					if n.Health != "healthy" {
+						return fmt.Sprintf("node %s is %s, want well", n.ID, n.Health)
 					}
 				}
 			}

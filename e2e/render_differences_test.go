@@ -21,7 +21,7 @@ import (
 
 const comparedConfig = `
 listeners:
-  web: { address: ":%s", trust: 127.0.0.2, limits: { body: 1KiB } }
+  web: { address: ":%s", trusted_proxies: 127.0.0.2, limits: { body: 1KiB } }
 routes:
   - { match: { host: closed.test }, pool: empty }
   - { match: { host: "*.shop.test", path: "/api/*" }, pool: b }

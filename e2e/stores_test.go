@@ -54,7 +54,7 @@ func dataRecipe(t *testing.T) string {
 	return "gossip: %[3]s\nstore: %[4]q\nadmin: { listen: %[5]q }\n%[6]s\n" + recipe
 }
 
-// roomsRecipe is like dataRecipe, with the settings of earlier releases.
+// roomsRecipe is like dataRecipe, for a pool of rooms that remembers its tenants.
 func roomsRecipe(t *testing.T) string {
 	return strings.NewReplacer("keeps: data", "keeps: rooms", "shards: [ a, b, c ]", "moves: { when: idle, remember: 8760h, grace: 1h }").Replace(dataRecipe(t))
 }

@@ -32,7 +32,7 @@ func TestTopConfirmsChangesAndSurvivesAnUpgrade(t *testing.T) {
 	}
 	drains := func(want bool) {
 		t.Helper()
-		if duty := fmt.Sprint(b.nodeStatus(t, "n2").Duty); duty == "draining" != want {
+		if duty := fmt.Sprint(b.nodeStatus(t, "n2").AdminState); duty == "draining" != want {
 			t.Fatalf("n2 is %s, want draining = %v", duty, want)
 		}
 	}

@@ -90,7 +90,7 @@ func (l *largePool) EachRefusal(func(string, string, uint64))       {}
 func (l *largePool) status() core.Status {
 	pool := core.PoolStatus{ID: "web"}
 	for _, n := range l.snapshot.Load().Pools[0].Nodes {
-		pool.Nodes = append(pool.Nodes, core.NodeStatus{ID: n.ID, Verdict: n.Health.Verdict(), Duty: n.AdminState.String(), Weight: 1, Effective: float64(min(n.EffectiveWeight, 1))})
+		pool.Nodes = append(pool.Nodes, core.NodeStatus{ID: n.ID, Health: n.Health.String(), AdminState: n.AdminState.String(), Weight: 1, Effective: float64(min(n.EffectiveWeight, 1))})
 	}
 	members := core.MembersStatus{Self: "lb1", Leader: "lb1", Majority: true}
 	for _, id := range []core.MemberID{"lb1", "lb2", "lb3"} {

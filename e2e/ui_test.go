@@ -116,7 +116,7 @@ pools:
 		b.must(t, "keys", "pin", "tenant-1", "n2", "--pool", "web")
 		p.press("y")
 		p.awaitQuestion("another change was made after the preview")
-		if b.nodeStatus(t, "n2").Duty == "draining" {
+		if b.nodeStatus(t, "n2").AdminState == "draining" {
 			t.Fatal("confirming an outdated preview drained n2, want a new preview first")
 		}
 		p.press("y")

@@ -27,7 +27,7 @@ type balancer struct {
 	paused        bool
 	diskFull      bool // writes to its disk fail
 	draining      bool
-	stopsAtOnce   bool          // like releases up to 0.6.0, it does not wait for an admission that is under way
+	stopsAtOnce   bool          // it does not wait for an admission that is under way
 	hasLent       bool          // it has lent its vote at a shutdown
 	formerName    core.MemberID // the balancer whose disk it took over
 	hadRequest    bool          // since the last tick

@@ -37,6 +37,7 @@ var (
 	slowTests = []string{
 		"TestARelease",
 		"TestUpgradeChainsWorkWithTheReleasedVersion",
+		"TestStoredDataOfEveryReleaseOpens",
 		"TestFailingNodeSourcesFailNoRequest",
 		"TestStoreOutageStopsOnlyChanges",
 		"TestClusterKeepsItsPromisesUnderFaults",

@@ -30,7 +30,7 @@ const suites = `
   long       the tests that -short skips or shortens
   race       unit and contract tests under the race detector
   e2e        the other end-to-end tests, with the first and the latest release
-  qualify    trial releases, the renamed module, and all earlier releases
+  qualify    trial releases, the renamed module, and real failovers
   properties only the property tests, to try another -seed
 `
 

@@ -8,8 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-
-	"roost/e2e/releasetest"
 )
 
 // packages returns the folders of this module that have tests, except e2e. The slow ones come
@@ -89,25 +87,16 @@ func testsUsing(dir string, identifiers ...string) (tests []string, err error) {
 	return within(all, reached), nil
 }
 
-// A lane is the part of the end-to-end tests that one suite runs.
-type lane struct {
-	choose   func(all []string) []string
-	releases releasetest.Set
+// A lane selects the end-to-end tests that one suite runs.
+type lane func(all []string) []string
+
+func smokeLane(all []string) []string { return within(smokeTests, all) }
+
+func endToEndLane(all []string) []string {
+	return without(all, slices.Concat(smokeTests, qualifyTests))
 }
 
-func smokeLane() lane {
-	return lane{func(all []string) []string { return within(smokeTests, all) }, releasetest.Ends}
-}
-
-func endToEndLane() lane {
-	return lane{func(all []string) []string { return without(all, slices.Concat(smokeTests, qualifyTests)) }, releasetest.Ends}
-}
-
-// qualifyLane has qualifyTests, and repeats the tests that use earlier releases with all of them.
-func qualifyLane() (lane, error) {
-	released, err := testsUsing("e2e", "forReleases")
-	return lane{func(all []string) []string { return within(all, slices.Concat(qualifyTests, released)) }, releasetest.Every}, err
-}
+func qualifyLane(all []string) []string { return within(all, qualifyTests) }
 
 // first returns all, with the elements that are also in some moved to the front.
 func first(some, all []string) []string {

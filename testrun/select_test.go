@@ -7,8 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-
-	"roost/e2e/releasetest"
 )
 
 // sources returns the text of all files that match a pattern below the top folder.
@@ -43,42 +41,21 @@ func TestListedNamesExist(t *testing.T) {
 	}
 }
 
-func TestSuitesCoverEachEndToEndTestWithEachRelease(t *testing.T) {
+func TestEachEndToEndTestIsInOneSuite(t *testing.T) {
 	source := sources(t, "e2e/*_test.go")
 	var all []string
 	for _, m := range regexp.MustCompile(`(?m)^func (Test\w+)\(\w+ \*testing\.T\)`).FindAllStringSubmatch(source, -1) {
 		all = append(all, m[1])
 	}
-	t.Chdir("..")
-	qualify, err := qualifyLane()
-	if err != nil {
-		t.Fatal(err)
-	}
-	// A test that built a release without forReleases would ignore the -releases flag.
-	released, err := testsUsing("e2e", "releasedBinary")
-	if err != nil || len(released) == 0 || len(released) == len(all) {
-		t.Fatalf("%d of %d tests use earlier releases, error %v; want some but not all", len(released), len(all), err)
-	}
-	runs := map[[2]string]int{} // by test and release
-	for _, l := range []lane{smokeLane(), endToEndLane(), qualify} {
-		for _, test := range l.choose(all) {
-			for _, number := range releasetest.All() {
-				if l.releases.Has(number) || !slices.Contains(released, test) {
-					runs[[2]string{test, number}]++
-				}
-			}
+	runs := map[string]int{}
+	for _, choose := range []lane{smokeLane, endToEndLane, qualifyLane} {
+		for _, test := range choose(all) {
+			runs[test]++
 		}
 	}
 	for _, test := range all {
-		for _, number := range releasetest.All() {
-			want := 1
-			isInCI := releasetest.Ends.Has(number) && !slices.Contains(qualifyTests, test)
-			if slices.Contains(released, test) && isInCI {
-				want = 2 // make qualify covers all releases, also those that CI has covered
-			}
-			if n := runs[[2]string{test, number}]; n != want {
-				t.Errorf("%s with release %s is in %d suites, want %d", test, number, n, want)
-			}
+		if runs[test] != 1 {
+			t.Errorf("%s is in %d suites, want 1", test, runs[test])
 		}
 	}
 }

@@ -135,22 +135,16 @@ func (r *runner) selected(ctx context.Context, testsIn func(dir string) ([]strin
 	return r.report.follow(r.goTest(ctx, slices.Concat(flags, []string{"-run", matching(tests)}, dirs)...))
 }
 
-func (r *runner) smoke(ctx context.Context) error { return r.shards(ctx, smokeLane()) }
+func (r *runner) smoke(ctx context.Context) error { return r.shards(ctx, smokeLane) }
 
-func (r *runner) endToEnd(ctx context.Context) error { return r.shards(ctx, endToEndLane()) }
+func (r *runner) endToEnd(ctx context.Context) error { return r.shards(ctx, endToEndLane) }
 
-func (r *runner) qualify(ctx context.Context) error {
-	l, err := qualifyLane()
-	if err != nil {
-		return err
-	}
-	return r.shards(ctx, l)
-}
+func (r *runner) qualify(ctx context.Context) error { return r.shards(ctx, qualifyLane) }
 
 // shards runs the end-to-end tests of a lane, each in its own process and network namespace. If
 // namespaces are not allowed, one process runs them all, and only tests that call t.Parallel
 // overlap.
-func (r *runner) shards(ctx context.Context, l lane) error {
+func (r *runner) shards(ctx context.Context, choose lane) error {
 	binary := filepath.Join(r.dir, "e2e.test")
 	if _, err := lines(command(ctx, "go", "test", "-c", "-vet=off", "-o", binary, "./e2e")); err != nil {
 		return err
@@ -159,7 +153,7 @@ func (r *runner) shards(ctx context.Context, l lane) error {
 	if err != nil {
 		return err
 	}
-	tests = r.chosen(first(slowTests, l.choose(tests)))
+	tests = r.chosen(first(slowTests, choose(tests)))
 	if len(tests) == 0 {
 		return nil
 	}
@@ -171,7 +165,7 @@ func (r *runner) shards(ctx context.Context, l lane) error {
 	}
 	shard := func(mode, label string, tests ...string) error {
 		cmd := command(ctx, test2json, "-t", "-p", label, r.self, mode, binary, "-test.v=test2json", "-test.paniconexit0",
-			"-test.timeout", endToEndHangLimit, "-test.run", matching(tests), "-programs", r.dir, "-releases", l.releases.String())
+			"-test.timeout", endToEndHangLimit, "-test.run", matching(tests), "-programs", r.dir)
 		cmd.Dir = "e2e"
 		cmd.Env = append(cmd.Environ(), r.seedSetting())
 		return r.report.follow(cmd)

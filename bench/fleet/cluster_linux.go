@@ -270,8 +270,8 @@ func (c *cluster) checkReady(s *core.Status) error {
 	for _, n := range s.Pools[0].Nodes {
 		// Only three balancers check each broker. On the others it stays unproven until it gets a
 		// connection.
-		if n.Verdict != core.Healthy.Verdict() && n.Verdict != core.Checking.Verdict() {
-			return fmt.Errorf("broker %s is %s", n.ID, n.Verdict)
+		if n.Health != core.Healthy.String() && n.Health != core.Checking.String() {
+			return fmt.Errorf("broker %s is %s", n.ID, n.Health)
 		}
 	}
 	return nil

@@ -23,7 +23,7 @@ type roostSettings struct {
 	maxNodes uint8   // 0 for no limit
 	loss     float64 // share of the load reports and updates of remembered keys that is lost
 	late     float64 // delay of load reports in seconds; gossip drops them after one second
-	old      int     // number of balancers that do not spread load, as in an older release
+	old      int     // number of balancers that do not spread load
 
 	remember    time.Duration
 	wait        bool    // a request waits for its own node, as in a pool that keeps conversations

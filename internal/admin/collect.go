@@ -35,7 +35,6 @@ var (
 	spillsDesc       = newDesc("spills_total", "Requests that overflowed to another node because their homes were at their load limit.", "pool")
 	retriesDesc      = newDesc("retries_total", "Attempts after the first.", "pool")
 	noHealthyDesc    = newDesc("no_healthy_node_requests_total", "Requests sent although all nodes were unhealthy, or had just failed to connect.", "pool")
-	panicsDesc       = newDesc("panics_total", "The former name of roost_no_healthy_node_requests_total. It counts requests, not Go panics.", "pool")
 	epochDesc        = newDesc("table_epoch", "Sequence number of the pool's table within its term.", "pool")
 	slotsDesc        = newDesc("table_slots", "Number of slots in the pool's table.", "pool")
 
@@ -47,7 +46,6 @@ var (
 	nodeRequestsDesc    = newDesc("node_requests_total", "Finished request attempts on the node.", "pool", "node")
 	connectFailuresDesc = newDesc("node_connect_failures_total", "Failed attempts to connect to the node.", "pool", "node")
 	resetsDesc          = newDesc("node_connection_resets_total", "Connections to the node that were reset or closed before the response headers were complete.", "pool", "node")
-	brokenDesc          = newDesc("node_broken_total", "The former name of roost_node_connection_resets_total.", "pool", "node")
 	errorsDesc          = newDesc("node_errors_total", "Responses from the node with a 5xx status, except 501 and 505.", "pool", "node")
 
 	nodeSuspectDesc = newDesc("node_suspect", "1 for a node that passes its health checks, but serves its keys worse than the others. Absent for other nodes.", "pool", "node")
@@ -362,7 +360,6 @@ func collectPool(ch chan<- prometheus.Metric, p *core.PoolStatus) {
 	counter(ch, spillsDesc, p.Spills, pool)
 	counter(ch, retriesDesc, p.Retries, pool)
 	counter(ch, noHealthyDesc, p.Panics, pool)
-	counter(ch, panicsDesc, p.Panics, pool)
 	gauge(ch, slotsDesc, float64(p.Slots), pool)
 	if _, _, seq, ok := epochOf(p.Epoch); ok {
 		gauge(ch, epochDesc, float64(seq), pool)
@@ -370,8 +367,8 @@ func collectPool(ch chan<- prometheus.Metric, p *core.PoolStatus) {
 	for i := range p.Nodes {
 		n := &p.Nodes[i]
 		node := string(n.ID)
-		gauge(ch, nodeUpDesc, boolValue(n.Verdict != core.Unhealthy.Verdict()), pool, node)
-		gauge(ch, nodeDutyDesc, 1, pool, node, n.Duty)
+		gauge(ch, nodeUpDesc, boolValue(n.Health != core.Unhealthy.String()), pool, node)
+		gauge(ch, nodeDutyDesc, 1, pool, node, n.AdminState)
 		if n.Suspicion != "" {
 			gauge(ch, nodeSuspectDesc, 1, pool, node)
 		}
@@ -385,7 +382,6 @@ func collectPool(ch chan<- prometheus.Metric, p *core.PoolStatus) {
 		counter(ch, nodeRequestsDesc, n.Requests, pool, node)
 		counter(ch, connectFailuresDesc, n.ConnectFail, pool, node)
 		counter(ch, resetsDesc, n.Broken, pool, node)
-		counter(ch, brokenDesc, n.Broken, pool, node)
 		counter(ch, errorsDesc, n.Errors, pool, node)
 	}
 }

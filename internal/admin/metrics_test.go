@@ -74,10 +74,10 @@ func state() core.Status {
 				Moves: &core.MovesStatus{Rebalance: "running", Connections: 90, Strays: 7, SplitGroups: 2, Waiting: 5, Moved: 11,
 					Nodes: []core.NodeLoad{{ID: "10.0.0.1:80", Connections: 90, Share: 45, Memory: 0.9, Full: true}, {ID: "n2", Share: 45}}},
 				Spills: 30, Retries: 4, Panics: 1, Nodes: []core.NodeStatus{
-					{ID: "10.0.0.1:80", Address: "10.0.0.1:80", Zone: "a", Sources: []string{"file"}, Duty: "up", Verdict: "well", Since: at, Weight: 1,
+					{ID: "10.0.0.1:80", Address: "10.0.0.1:80", Zone: "a", Sources: []string{"file"}, AdminState: "up", Health: "healthy", Since: at, Weight: 1,
 						Effective: 1, Slots: 2048, InFlight: 12, Connections: 3, Pressure: 0.25, Requests: 1000, ConnectFail: 1,
 						Broken: 2, Errors: 5, Suspicion: "its keys were slow"},
-					{ID: "n2", Address: "10.0.0.2:80", Sources: []string{"api", "file"}, Duty: "draining", Held: &core.Held{Cause: "operator", Since: at}, Verdict: "dead", Reason: "connect: refused", Since: at,
+					{ID: "n2", Address: "10.0.0.2:80", Sources: []string{"api", "file"}, AdminState: "draining", Held: &core.Held{Cause: "operator", Since: at}, Health: "unhealthy", Reason: "connect: refused", Since: at,
 						Weight: 2, Slots: 2048},
 				}},
 			{ID: "web", Epoch: "none", Sources: []core.SourceStatus{{Source: "dns:web.internal:80", Nodes: 3, Answered: &at},

@@ -164,17 +164,17 @@ func listedWeightSource(n *core.NodeStatus) string {
 
 // state formats a node's health and admin state, and the sessions that its drain waits for.
 func state(n *core.NodeStatus) string {
-	health := core.HealthOf(n.Verdict)
+	health := n.Health
 	if problems.State(n) == api.StateSuspect {
 		health = api.StateSuspect
 	}
-	if n.Duty == core.AdminUp.String() {
+	if n.AdminState == core.AdminUp.String() {
 		return health
 	}
-	if n.Duty == core.NotReadyState {
+	if n.AdminState == core.NotReadyState {
 		return strings.TrimSuffix("not ready, "+n.Reason, ", ")
 	}
-	text := health + ", " + n.Duty
+	text := health + ", " + n.AdminState
 	if n.Held != nil && n.Held.Cause == core.CauseTerminating {
 		text += ", " + core.CauseTerminating
 	}

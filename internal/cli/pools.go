@@ -81,9 +81,7 @@ func (o *online) showPool(cmd *cobra.Command, c *client.Client, args []string) e
 	}
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	fmt.Fprintf(tw, "pool\t%s\n", p.ID)
-	if p.Keeps != "" { // an older balancer does not report it
-		fmt.Fprintf(tw, "keeps\t%s\n", clean(p.Keeps))
-	}
+	fmt.Fprintf(tw, "keeps\t%s\n", clean(p.Keeps))
 	fmt.Fprintf(tw, "table\tversion %s, %s\n", p.Epoch, human.Count(p.Slots, "slot"))
 	fmt.Fprintf(tw, "homes\t%s\n", homesOf(p))
 	fmt.Fprintf(tw, "pins\t%s\n", human.Thousands(p.Pins))

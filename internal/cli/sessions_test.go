@@ -17,7 +17,7 @@ func TestDrainWaitsForSessions(t *testing.T) {
 	var looks atomic.Int64
 	rec["GET /pools/fn/nodes/a"] = func() any {
 		n := healthy().Pools[0].Nodes[0]
-		return core.NodeStatus{ID: n.ID, Duty: "draining", Sessions: int(max(3-looks.Add(1), 0))}
+		return core.NodeStatus{ID: n.ID, AdminState: "draining", Sessions: int(max(3-looks.Add(1), 0))}
 	}
 	got := call(t.Context(), withSocket(rec.serve(t), "nodes", "drain", "a", "--wait")...)
 	if got.code != exitOK || !strings.HasPrefix(got.err, "waiting for 2 sessions\nwaiting for 1 session\na is drained, after ") {
@@ -57,7 +57,7 @@ func TestStatusShowsTheSessionsOfADrain(t *testing.T) {
 	now := time.Now()
 	s.Pools[0].Keeps = "sessions"
 	n := &s.Pools[0].Nodes[0]
-	*n = core.NodeStatus{ID: n.ID, Verdict: n.Verdict, Duty: "draining", Sessions: 1204,
+	*n = core.NodeStatus{ID: n.ID, Health: n.Health, AdminState: "draining", Sessions: 1204,
 		Held: &core.Held{Cause: "operator", Since: now.Add(-time.Hour), Deadline: new(now.Add(time.Hour))}}
 	var out strings.Builder
 	if err := showStatus(&out, s, now); err != nil {

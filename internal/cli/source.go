@@ -45,7 +45,6 @@ func (s *source) register(fs *pflag.FlagSet) {
 	fs.StringVar(&s.flags.Gossip, "gossip", "", "address at which other balancers reach this one, or off (default :7946 with --join or a shared --store, else off)")
 	fs.StringVar(&s.flags.Member, "member", "", "this balancer's name in the cluster (default the host name)")
 	fs.StringVar(&s.flags.GossipKey, "gossip-key", "", "file with the key that balancers share, made by 'roost keygen' (default $ROOST_GOSSIP_KEY, or the secret in a shared --store)")
-	fs.StringVar(&s.flags.Engine, "engine", "", "has no effect; auto, reactor and std are accepted")
 	fs.IntVar(&s.flags.Loops, "loops", 0, "number of event loops (default one per CPU available to the process)")
 	fs.StringVar(&s.flags.Admin, "admin", "", "admin listener, on loopback unless --admin-cleartext is given, or off (default 127.0.0.1:7070)")
 	fs.BoolVar(&s.flags.AdminCleartext, "admin-cleartext", false, "allow --admin on any address without TLS; for a container whose port is published on 127.0.0.1")

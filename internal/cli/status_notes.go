@@ -62,9 +62,9 @@ func forgottenHolds(s *core.Status, now time.Time) (lines []string) {
 			state := "drained"
 			lift := ""
 			switch open := n.InFlight + max(n.Connections, clusterConnections(&s.Pools[i], n.ID)); {
-			case n.Duty == core.AdminDown.String() && n.Held.Deadline != nil:
+			case n.AdminState == core.AdminDown.String() && n.Held.Deadline != nil:
 				state = "down, because its drain deadline has passed"
-			case n.Duty == core.AdminDown.String():
+			case n.AdminState == core.AdminDown.String():
 				state = "down"
 			case open > 0 && (n.Held.Deadline != nil || now.Sub(n.Held.Since) < staleDrainAge):
 				continue

@@ -59,7 +59,7 @@ func TestMinimalFileGetsAllDefaults(t *testing.T) {
 		Admin: core.Admin{Address: "127.0.0.1:7070", Socket: "/var/lib/roost/roost.sock", Token: "/var/lib/roost/admin.token"},
 		Log:   core.Log{Level: "info", Format: "text", Access: "off"},
 		State: "/var/lib/roost",
-		Store: "/var/lib/roost/roost.db", Engine: "auto",
+		Store: "/var/lib/roost/roost.db",
 		Files: []string{"/etc/roost/roost.yaml"},
 	}
 	if !reflect.DeepEqual(cfg, want) {
@@ -77,7 +77,7 @@ listeners:
     address: "[::FFFF:10.0.0.1]:80"
     tls: { certificates: [ { cert: good.pem, key: good.key } ], min_version: "1.3" }
     limits: { connections: 5, head: 1024, fields: 8, body: 10MiB, head_timeout: 1500ms, idle_timeout: 24h, body_timeout: 1ms, send_timeout: 2m, min_body_rate: 0 }
-    trust: [ 10.1.2.3/8, 2001:db8::1, "::ffff:192.0.2.1" ]
+    trusted_proxies: [ 10.1.2.3/8, 2001:db8::1, "::ffff:192.0.2.1" ]
     trusted_header: x-forwarded-for
     forwarded: both
     via: off

@@ -187,7 +187,6 @@ func (d *decoder) add(g Diagnostic) {
 // setting declares one setting of a section.
 type setting struct {
 	name     string
-	oldName  string // former name that still works, if any
 	kind     string // description of the accepted values
 	def      string // default in YAML syntax, if any
 	doc      string // meaning of the setting, and the reason for its default
@@ -224,12 +223,6 @@ func (s setting) storeIn(at *value) setting {
 	return s
 }
 
-// formerly returns a setting that also accepts the given former name.
-func (s setting) formerly(name string) setting {
-	s.oldName = name
-	return s
-}
-
 // sectionKey identifies a section whose settings store their values in draft.
 type sectionKey struct {
 	draft any
@@ -259,7 +252,7 @@ func (d *decoder) section(v value, settings ...setting) {
 	}
 	for i := range settings {
 		s := &settings[i]
-		name, m, ok := d.findSetting(written, s)
+		m, ok := find(written, s.name)
 		if !ok && s.def == "" && (!s.nested || s.ifWritten) {
 			if s.required {
 				d.fail(value{parent: v.position(), path: v.path}, CodeMissing, "", "%q is missing; expected: %s", s.name, s.kind)
@@ -270,7 +263,7 @@ func (d *decoder) section(v value, settings ...setting) {
 			d.readDefault(v, s)
 			continue
 		}
-		m.value.effective = v.effectiveEntry(cached(&d.keys, name, textNode), nil)
+		m.value.effective = v.effectiveEntry(cached(&d.keys, s.name, textNode), nil)
 		s.readValue(m.value)
 		d.expanded.noteSetting(m.value)
 	}
@@ -359,46 +352,22 @@ func (d *decoder) knownMembers(v value, settings []setting) []member {
 	})
 }
 
-// declaredName returns the current or former setting name that written is a spelling of.
+// declaredName returns the setting name that written is a spelling of.
 func declaredName(settings []setting, written string) (name string, ok bool) {
 	for i := range settings {
 		if s := &settings[i]; sameName(s.name, written) {
 			return s.name, true
-		} else if s.oldName != "" && sameName(s.oldName, written) {
-			return s.oldName, true
 		}
 	}
 	return "", false
 }
 
-// settingNames returns the current names of settings, followed by their former names.
 func settingNames(settings []setting) []string {
 	names := make([]string, len(settings))
 	for i := range settings {
 		names[i] = settings[i].name
-		if old := settings[i].oldName; old != "" {
-			names = append(names, old)
-		}
 	}
 	return names
-}
-
-// findSetting finds a setting by its current or former name. It returns the name that the file
-// uses. The effective configuration keeps that name, so that a release that supports only the
-// former name can still read it.
-func (d *decoder) findSetting(written []member, s *setting) (name string, m member, ok bool) {
-	m, ok = find(written, s.name)
-	if s.oldName == "" {
-		return s.name, m, ok
-	}
-	old, hasOld := find(written, s.oldName)
-	switch {
-	case hasOld && ok:
-		d.fail(old.key, CodeConflict, "keep only "+s.name, "%s is the old name of %s, which is set in line %d", quoted(s.oldName), quoted(s.name), m.key.n.Line)
-	case hasOld:
-		return s.oldName, old, true
-	}
-	return s.name, m, ok
 }
 
 // position returns the node that diagnostics about omissions in v point to. It returns nil for the

@@ -40,7 +40,6 @@ type Flags struct {
 	Advertise string   // --advertise: an IP address, with or without port
 	Join      []string // --join: a list, like Listen
 	GossipKey string   // --gossip-key: a file
-	Engine    string   // --engine: auto, reactor or std
 	Loops     int      // --loops
 	Admin     string   // --admin: an address or off
 	Socket    string   // --admin-socket: a file or off
@@ -297,7 +296,6 @@ func (d *decoder) document(f Flags) *yaml.Node {
 		"state", optional("--state", f.State),
 		"store", optional("--store", f.Store),
 		"gossip", gossip,
-		"engine", optional("--engine", f.Engine),
 		"loops", loops,
 		"admin", block("--admin", "listen", optional("--admin", f.Admin), "tls", adminTLS, "socket", optional("--admin-socket", f.Socket)),
 		"log", block("--log-level", "level", optional("--log-level", f.LogLevel), "format", optional("--log-format", f.LogFormat), "access", optional("--access-log", f.Access)),

@@ -13,7 +13,7 @@ import (
 func TestFlagsAreEquivalentToFile(t *testing.T) {
 	w := testSystem(t)
 	flags := Flags{Listen: []string{":80", "unix:/run/x.sock"}, Nodes: []string{"a:9001", "B=10.0.0.2:9001*2"}, HomesSet: true, Homes: 2, Key: "{header:X-Org}/{path[0]}",
-		OnMissing: "client_ip", Health: "/healthz", Protocol: "h2c", TLSCert: "good.pem", TLSKey: "good.key", State: "/run/state", Store: "memory", Engine: "std", Loops: 3, Admin: "off", Socket: "/run/s.sock",
+		OnMissing: "client_ip", Health: "/healthz", Protocol: "h2c", TLSCert: "good.pem", TLSKey: "good.key", State: "/run/state", Store: "memory", Loops: 3, Admin: "off", Socket: "/run/s.sock",
 		Gossip: "10.0.0.1", Member: "a", Join: []string{"b", "c:1"}, GossipKey: "gossip.key", Access: "stdout", LogLevel: "debug", LogFormat: "json"}
 	w.env = nil
 	got, ds := fromFlags(flags, w)
@@ -27,7 +27,6 @@ pools: { default: { nodes: [ "a:9001", "B=10.0.0.2:9001*2" ], homes: 2, protocol
 tls: { certificates: [ { cert: good.pem, key: good.key } ] }
 state: /run/state
 store: memory
-engine: std
 loops: 3
 gossip: { listen: 10.0.0.1, member: a, join: [ b, "c:1" ], key: gossip.key }
 admin: { listen: off, socket: /run/s.sock }

@@ -160,8 +160,8 @@ func TestRouteWithoutAKeyInheritsThePoolsCookie(t *testing.T) {
 		if got := cfg.Routes[0].Keys; len(got) != 1 || got[0].Text != "cookie:id" {
 			t.Errorf("beside %s: keys = %+v, want cookie:id", key, got)
 		}
-		if changes.ClusterDigest(cfg) != changes.ClusterDigest(read(t, fileWith(routes, "remember: 2h, keeps: cache"))) {
-			t.Errorf("beside %s: the digest differs from that of a cache, as which earlier releases read the file", key)
+		if changes.ClusterDigest(cfg) == changes.ClusterDigest(read(t, fileWith(routes, "remember: 2h, keeps: cache"))) {
+			t.Errorf("beside %s: the digest equals that of a cache", key)
 		}
 	}
 }
@@ -190,8 +190,8 @@ func TestRouteWithoutAKeyInAPoolWithWrittenKeeps(t *testing.T) {
 			t.Errorf("%s\nkey = %q, diagnostics %v; want %q and %d warnings", text, got, diags, c.want, c.warnings)
 		}
 		withPath := read(t, strings.Replace(text, "/admin }", "/admin }, key: path", 1))
-		if changes.ClusterDigest(cfg) != changes.ClusterDigest(withPath) {
-			t.Errorf("%s\nthe digest differs from that with key: path, as which earlier releases read the file", text)
+		if same := changes.ClusterDigest(cfg) == changes.ClusterDigest(withPath); same != (got == "path") {
+			t.Errorf("%s\nthe key is %q, and the digest equals that with key: path: %t", text, got, same)
 		}
 	}
 }

@@ -88,7 +88,7 @@ func likelyPlaces(path, name string) []string {
 	for _, s := range settings() {
 		place := parentPath(s.name)
 		own := strings.TrimPrefix(s.name[len(place):], ".")
-		if sameName(own, name) || (s.oldName != "" && sameName(s.oldName, name)) {
+		if sameName(own, name) {
 			places = append(places, place)
 		}
 	}

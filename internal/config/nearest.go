@@ -91,6 +91,10 @@ func foreignHint(name string) string {
 		return "write limit: 12/s in the route's rate; unlike in Traefik, its burst is then 12 unless you set it"
 	case is("model", "models", "body"):
 		return "a route selects requests by a member of their JSON body with match: { json: { model: NAME } }"
+	case is("trust", "set_real_ip_from", "trusted_ips"):
+		return "write trusted_proxies in the listener"
+	case is("engine"):
+		return "remove it; Roost has one engine, whose threads the setting loops counts"
 	case is("deny"):
 		return "list the networks that may connect in the route's allow, or refuse everybody with respond: 403"
 	}

@@ -15,13 +15,7 @@ const variablePattern = `\$\{`
 
 // namePattern returns a pattern for the spellings that sameName accepts for a setting.
 func namePattern(s setting) string {
-	var names []string
-	for _, name := range []string{s.name, s.oldName} {
-		if name != "" {
-			names = append(names, anyCase(strings.ReplaceAll(name, "_", ""), "[-_]*"))
-		}
-	}
-	return "^[-_]*(" + strings.Join(names, "|") + ")$"
+	return "^[-_]*" + anyCase(strings.ReplaceAll(s.name, "_", ""), "[-_]*") + "$"
 }
 
 // anyCase returns a pattern for word in any case, with - and _ interchangeable. The pattern after

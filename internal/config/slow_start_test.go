@@ -6,7 +6,7 @@ import (
 	"roost/internal/config/changes"
 )
 
-func TestWrittenSlowStartKeepsTheClusterDigest(t *testing.T) {
+func TestWrittenSlowStartChangesTheClusterDigest(t *testing.T) {
 	for _, keeps := range []string{"keeps: cache", "keeps: sessions"} {
 		const routes = `{ key: "cookie:id" }`
 		unwritten := read(t, fileWith(routes, keeps))
@@ -14,8 +14,8 @@ func TestWrittenSlowStartKeepsTheClusterDigest(t *testing.T) {
 		if unwritten.Pools[0].SlowStartWritten || !written.Pools[0].SlowStartWritten {
 			t.Errorf("%s: SlowStartWritten is %v by default and %v if written", keeps, unwritten.Pools[0].SlowStartWritten, written.Pools[0].SlowStartWritten)
 		}
-		if changes.ClusterDigest(unwritten) != changes.ClusterDigest(written) {
-			t.Errorf("%s: the default slow_start and a written 10s have different digests; in releases they have one", keeps)
+		if changes.ClusterDigest(unwritten) == changes.ClusterDigest(written) {
+			t.Errorf("%s: the default slow_start and a written 10s have one digest, although they apply to different starts", keeps)
 		}
 	}
 }

@@ -144,8 +144,8 @@ func (d *decoder) suggestSource(v value, scheme, rest string) bool {
 	return true
 }
 
-// cutSource splits a possible node source into its scheme and the rest. For backward compatibility,
-// text that is a valid address, such as consul:8500, is not a source.
+// cutSource splits a possible node source into its scheme and the rest. Text that is a valid
+// address, such as consul:8500, names a host and is not a source.
 func cutSource(text string) (scheme, rest string, ok bool) {
 	scheme, rest, ok = strings.Cut(text, ":")
 	_, err := netip.ParseAddr(text)

@@ -410,15 +410,3 @@ func TestFlagValuesMatchPackageFlag(t *testing.T) {
 		}
 	}
 }
-
-func TestTrustIsTheOldNameOfTrustedProxies(t *testing.T) {
-	for _, name := range []string{"trusted_proxies", "trust"} {
-		cfg := read(t, "listeners: { web: { proxy_protocol: true, "+name+": 10.0.0.0/8 } }"+onePool)
-		if got := fmt.Sprint(cfg.Listeners[0].Settings.Trust); got != "[10.0.0.0/8]" {
-			t.Errorf("%s: trusted networks = %s, want [10.0.0.0/8]", name, got)
-		}
-		if !strings.Contains(string(cfg.Effective), " "+name+": 10.0.0.0/8\n") {
-			t.Errorf("the effective configuration does not keep the name %s:\n%s", name, cfg.Effective)
-		}
-	}
-}

@@ -143,19 +143,8 @@ func (h Health) String() string {
 	return [...]string{"checking", "healthy", "degraded", "unhealthy"}[h]
 }
 
-// Verdict returns the older name of the state, which JSON and logs give beside the name that String returns.
+// Verdict returns the name of the state in the JSON field verdict, which the commands of release 0.10.0 read.
 func (h Health) Verdict() string { return [...]string{"unproven", "well", "ailing", "dead"}[h] }
-
-// HealthOf converts a result of Health.Verdict to the corresponding result of Health.String. Other
-// strings are returned unchanged.
-func HealthOf(verdict string) string {
-	for v := Checking; v <= Unhealthy; v++ {
-		if v.Verdict() == verdict {
-			return v.String()
-		}
-	}
-	return verdict
-}
 
 // AdminState is a node's admin state, as set by operators and the leader. It is derived from the holds
 // and the roster, and is never stored.

@@ -19,7 +19,7 @@ const (
 )
 
 // KeyRange is a range of key hashes: the index of a coarse range, followed by a byte that selects a
-// part of it. The part 0 stands for the whole coarse range. Releases up to 0.4.0 have no parts.
+// part of it. The part 0 stands for the whole coarse range.
 type KeyRange uint32
 
 // Range returns the index of the range that contains k, out of 65,536 equal hash ranges.

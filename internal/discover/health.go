@@ -45,7 +45,7 @@ func (s *Sources) FollowHealth(ctx context.Context) error {
 		for _, pool := range s.o.Pools() {
 			unhealthy := map[string]bool{}
 			for i := range pool.Nodes {
-				if n := &pool.Nodes[i]; n.Verdict == core.Unhealthy.Verdict() {
+				if n := &pool.Nodes[i]; n.Health == core.Unhealthy.String() {
 					unhealthy[n.Address] = true
 				}
 			}

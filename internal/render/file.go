@@ -88,7 +88,7 @@ func WithNodes(cfg *core.Config, pools []core.PoolStatus) *core.Config {
 	for i := range pools {
 		for _, n := range pools[i].Nodes {
 			node := core.Node{ID: n.ID, Addr: n.Address, Ports: portNumbers(n.Ports), Weight: uint32(math.Round(n.Weight * core.WeightOne))}
-			switch n.Duty {
+			switch n.AdminState {
 			case core.AdminDraining.String():
 				node.Holds = []core.Hold{{Kind: core.Draining}}
 			case core.AdminDown.String():
@@ -116,7 +116,6 @@ func TakeDownDead(pools []core.PoolStatus) {
 	for i := range pools {
 		for j := range pools[i].Nodes {
 			if n := &pools[i].Nodes[j]; isLeftOut(&pools[i], n) {
-				n.Duty = core.AdminDown.String()
 				n.AdminState = core.AdminDown.String()
 			}
 		}
@@ -124,8 +123,8 @@ func TakeDownDead(pools []core.PoolStatus) {
 }
 
 func isLeftOut(p *core.PoolStatus, n *core.NodeStatus) bool {
-	if n.Verdict != core.Unhealthy.Verdict() {
-		return p.MustPass && n.Verdict == core.Checking.Verdict()
+	if n.Health != core.Unhealthy.String() {
+		return p.MustPass && n.Health == core.Checking.String()
 	}
 	e, _ := parseEndpoint(n.Address)
 	hasHostName := e.path == "" && !e.addrPort().IsValid()

@@ -124,13 +124,13 @@ func TestHasServers(t *testing.T) {
 
 func TestDeadNodesStayOnlyWhenAllAreDead(t *testing.T) {
 	pools := []core.PoolStatus{
-		{Nodes: []core.NodeStatus{{Address: "10.0.0.1:80", Verdict: "dead"}, {Address: "10.0.0.2:80", Verdict: "unproven"}}},
-		{Nodes: []core.NodeStatus{{Address: "gone.test:80", Verdict: "dead"}, {Address: "10.0.0.2:80", Verdict: "dead"}}, Panic: true},
-		{Nodes: []core.NodeStatus{{Address: "10.0.0.1:80", Verdict: "unproven"}, {Address: "10.0.0.2:80", Verdict: core.Healthy.Verdict()}}, MustPass: true},
+		{Nodes: []core.NodeStatus{{Address: "10.0.0.1:80", Health: "unhealthy"}, {Address: "10.0.0.2:80", Health: "checking"}}},
+		{Nodes: []core.NodeStatus{{Address: "gone.test:80", Health: "unhealthy"}, {Address: "10.0.0.2:80", Health: "unhealthy"}}, Panic: true},
+		{Nodes: []core.NodeStatus{{Address: "10.0.0.1:80", Health: "checking"}, {Address: "10.0.0.2:80", Health: core.Healthy.String()}}, MustPass: true},
 	}
 	render.TakeDownDead(pools)
 	for _, p := range pools {
-		if p.Nodes[0].Duty != "down" || p.Nodes[1].Duty == "down" {
+		if p.Nodes[0].AdminState != "down" || p.Nodes[1].AdminState == "down" {
 			t.Errorf("nodes after TakeDownDead: %+v, want only the first one down", p.Nodes)
 		}
 	}

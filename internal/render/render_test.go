@@ -306,8 +306,8 @@ func TestProgramsAcceptEveryRenderedSetting(t *testing.T) {
 	dir := certificates(t)
 	cfg, diags := config.Parse(filepath.Join(dir, "roost.yaml"), []byte(`
 listeners:
-  web: { address: ":8080", trust: [ 10.0.0.0/8, "2001:db8::/32" ], upgrades: [] }
-  proxied: { address: "127.0.0.1:8081", proxy_protocol: true, redirect: https, trust: 10.0.0.0/8 }
+  web: { address: ":8080", trusted_proxies: [ 10.0.0.0/8, "2001:db8::/32" ], upgrades: [] }
+  proxied: { address: "127.0.0.1:8081", proxy_protocol: true, redirect: https, trusted_proxies: 10.0.0.0/8 }
   six: { address: "[::1]:8082", limits: { body: 1MiB, idle_timeout: 1500ms } }
   inner: { address: "unix:/run/web.sock", redirect: "https:8443" }
   tls:

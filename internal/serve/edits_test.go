@@ -399,8 +399,8 @@ func TestNodeDrainClosesTunnelsAtItsDeadline(t *testing.T) {
 	if after := time.Since(began); after < deadline {
 		t.Errorf("the tunnel was closed after %v, want at least the deadline of %v", after, deadline)
 	}
-	if n := lb.Status().Pools[0].Nodes[0]; n.Duty != "down" {
-		t.Errorf("duty of node a after the deadline = %q, want \"down\"", n.Duty)
+	if n := lb.Status().Pools[0].Nodes[0]; n.AdminState != "down" {
+		t.Errorf("duty of node a after the deadline = %q, want \"down\"", n.AdminState)
 	}
 }
 

@@ -49,20 +49,12 @@ func TestEnablingGossipByReloadWarns(t *testing.T) {
 	}
 }
 
-func TestTheEngineSettingHasNoEffect(t *testing.T) {
+func TestLoopsSetsTheNumberOfEventLoops(t *testing.T) {
 	t.Parallel()
 	node, _ := echo(t, "n")
 	text := fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: { nodes: [ %s ] } }\nloops: 2\n", node)
-	for _, engine := range []string{"auto", "reactor", "std"} {
-		t.Run(engine, func(t *testing.T) {
-			lb := start(t, text+"engine: "+engine+"\n", testOptions{})
-			if body, _ := dial(t, lb.addr("web")).get("/x"); body != "n /x" || len(lb.engine.Loops()) != 2 {
-				t.Errorf("body = %q with %d loops, want \"n /x\" with 2", body, len(lb.engine.Loops()))
-			}
-			lb.write(text)
-			if r := lb.reloaded(); len(r.Warnings) > 0 {
-				t.Errorf("warnings after removing the engine setting = %+v, want none", r.Warnings)
-			}
-		})
+	lb := start(t, text, testOptions{})
+	if body, _ := dial(t, lb.addr("web")).get("/x"); body != "n /x" || len(lb.engine.Loops()) != 2 {
+		t.Errorf("body = %q with %d loops, want \"n /x\" with 2", body, len(lb.engine.Loops()))
 	}
 }

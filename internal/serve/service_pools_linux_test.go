@@ -106,7 +106,7 @@ func TestKeysKeepTheirInstance(t *testing.T) {
 		t.Errorf("the stopped service has %d instances and %d starts, want 0 and 2", s.Instances, s.Starts)
 	}
 	for _, n := range lb.Status().Pools[0].Nodes {
-		if (n.Verdict != "well" && n.Verdict != "unproven") || n.Effective != 1 {
+		if (n.Health != "healthy" && n.Health != "checking") || n.Effective != 1 {
 			t.Errorf("status of a stopped instance's node = %+v, want verdict well or unproven and effective weight 1", n)
 		}
 	}

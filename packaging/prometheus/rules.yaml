@@ -65,7 +65,7 @@ groups:
           description: "Run 'roost services logs {{ $labels.service }}' on that balancer. If the program was killed by SIGKILL, look for the OOM killer in dmesg."
 
       - alert: RoostCertificateExpires
-        # The last sixth of the lifetime, but at most 14 days. Older releases report no lifetime.
+        # The last sixth of the lifetime, but at most 14 days.
         expr: |
           roost_cert_expiry_seconds - time() < 14 * 86400
           unless roost_cert_expiry_seconds - time() >= roost_cert_lifetime_seconds / 6

@@ -28,7 +28,7 @@ type Screen struct {
 // 'roost top' and the web page. Rates, shares and latencies cover the last ten seconds. Its strings
 // may contain text from clients, nodes and programs.
 type View struct {
-	Screen string `json:"screen" enum:"pool,overview,service" doc:"what this view describes; earlier releases omit it, and have only pools"`
+	Screen string `json:"screen" enum:"pool,overview,service" doc:"what this view describes"`
 	Start  string `json:"start" enum:"pool,overview" doc:"the screen to open first: the overview, unless there is one pool and no service"`
 
 	Time    time.Time   `json:"time"`
@@ -117,7 +117,7 @@ type Totals struct {
 // first, and the last step is still in progress.
 type History struct {
 	StepSeconds int       `json:"step_seconds"`
-	Start       time.Time `json:"start,omitzero" doc:"when the oldest step began; earlier releases omit it"`
+	Start       time.Time `json:"start,omitzero" doc:"when the oldest step began"`
 	CameHome    []float64 `json:"came_home" doc:"the lowest affinity hit rate in each step, 0 to 1; -1 if no request was counted"`
 	Rate        []float64 `json:"rate"`
 

@@ -65,7 +65,7 @@ func parseRequest(snap *core.Snapshot, q api.Request) (p proxy.Peer, head string
 		head += "Host: " + cmp.Or(u.Host, proxy.NoHost) + "\r\n"
 	}
 	if q.Body != nil {
-		q.Fields = withLength(q.Fields, 1) // earlier releases send no length
+		q.Fields = withLength(q.Fields, 1) // a caller of the API need not send one
 	}
 	for _, f := range q.Fields {
 		name, value, ok := strings.Cut(f, ":")

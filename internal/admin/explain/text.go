@@ -20,9 +20,7 @@ func Text(w io.Writer, a *api.Explanation) {
 	writeSteps(tw, a)
 	if a.Pool != "" {
 		fmt.Fprintf(tw, "pool\t%s\n", a.Pool)
-		if a.Keeps != "" { // an older balancer does not report it
-			fmt.Fprintf(tw, "keeps\t%s\n", a.Keeps)
-		}
+		fmt.Fprintf(tw, "keeps\t%s\n", a.Keeps)
 		fmt.Fprintf(tw, "table\tversion %s, %d slots\n", a.Epoch, a.Slots)
 	}
 	if a.HasKey {

@@ -14,12 +14,12 @@ import (
 func testTime() time.Time { return time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC) }
 
 func node(id core.NodeID, verdict core.Health) core.NodeStatus {
-	return core.NodeStatus{ID: id, Verdict: verdict.Verdict(), Duty: core.AdminUp.String()}
+	return core.NodeStatus{ID: id, Health: verdict.String(), AdminState: core.AdminUp.String()}
 }
 
 func drained(id core.NodeID, verdict core.Health) core.NodeStatus {
 	n := node(id, verdict)
-	n.Duty = core.AdminDraining.String()
+	n.AdminState = core.AdminDraining.String()
 	return n
 }
 
@@ -39,7 +39,7 @@ func summary(all []core.Problem) string {
 }
 
 func TestHealthyBalancerHasAnEmptyList(t *testing.T) {
-	// A nil list would mark the status as that of an earlier release.
+	// The JSON must have an empty list, and not null.
 	if got := problems.Find(healthy(), &problems.Traffic{}, testTime()); got == nil || len(got) > 0 {
 		t.Errorf("Find for a healthy balancer = %#v, want an empty, non-nil list", got)
 	}
@@ -185,8 +185,8 @@ func TestExpiryWarningDependsOnCertificateLifetime(t *testing.T) {
 
 func TestUnreadyNodeWithConnectionsIsListedOnce(t *testing.T) {
 	p := &core.PoolStatus{
-		Nodes:    []core.NodeStatus{{ID: "a", Duty: "down", Connections: 12}},
-		NotReady: []core.NodeStatus{{ID: "a", Duty: core.NotReadyState}, {ID: "b", Duty: core.NotReadyState}},
+		Nodes:    []core.NodeStatus{{ID: "a", AdminState: "down", Connections: 12}},
+		NotReady: []core.NodeStatus{{ID: "a", AdminState: core.NotReadyState}, {ID: "b", AdminState: core.NotReadyState}},
 	}
 	if got := problems.Listed(p); len(got) != 2 || problems.State(&got[0]) != core.NotReadyState || got[0].Connections != 12 || got[1].ID != "b" {
 		t.Errorf("Listed = %+v, want a as not ready with 12 connections, and then b", got)

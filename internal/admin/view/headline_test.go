@@ -45,14 +45,14 @@ func TestHeadlines(t *testing.T) {
 		{"warn: Node n2 in pool p0 is degraded: slow.", func(w *world) { w.judge(0, 2, core.Degraded, "slow"); kill(w, 1, 0) }},
 		{"info: n0 began draining 7 s ago. 5 keys moved to n2; all others stayed.", func(w *world) {
 			w.pass(100)
-			w.status.Pools[0].Nodes[0].Duty = "draining"
+			w.status.Pools[0].Nodes[0].AdminState = "draining"
 			w.status.Pools[0].Nodes[0].Held = &core.Held{Since: time.Now()}
 			w.move(hitrate.Drained, "n0", 5, "n2")
 		}},
 		{"info: n0 began draining 7 s ago. The drain waits for 12 sessions.", func(w *world) {
 			w.pass(100)
 			n := &w.status.Pools[0].Nodes[0]
-			n.Duty = "draining"
+			n.AdminState = "draining"
 			n.Held = &core.Held{Since: time.Now()}
 			n.Sessions = 12
 			w.move(hitrate.Drained, "n0", 5, "n2")
@@ -114,7 +114,7 @@ func TestHomesSkipNodesWithoutWeight(t *testing.T) {
 func TestEventsAreFormattedAsOneLine(t *testing.T) {
 	inWorld(t, 1, 3, func(t *testing.T, w *world) {
 		for _, c := range [][3]string{
-			{"node is unhealthy", `{"pool":"p0","node":"probe-1","address":"a:1","health":"unhealthy","was":"well","was_health":"healthy","reason":"connect: connection refused"}`, "probe-1 is unhealthy: connection refused"},
+			{"node is unhealthy", `{"pool":"p0","node":"probe-1","address":"a:1","health":"unhealthy","was_health":"healthy","reason":"connect: connection refused"}`, "probe-1 is unhealthy: connection refused"},
 			{"new table", `{"pool":"p1","epoch":"1.1.1","nodes":3}`, "pool p1: new table (nodes 3)"},
 			{"changed by an operator", `{"what":"unpin key \"sid\"","revision":2}`, "changed by an operator: unpin a key"},
 			{"unused", `{"note":"the pin of key \"sid\" lacks \"n9\""}`, `unused: the pin of a key lacks "n9"`},

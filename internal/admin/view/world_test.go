@@ -91,7 +91,7 @@ func inWorld(t *testing.T, pools, nodes int, test func(*testing.T, *world)) {
 			status := core.PoolStatus{ID: id}
 			for _, n := range table.Roster {
 				pool.Nodes = append(pool.Nodes, core.NodeView{ID: n.ID, EffectiveWeight: n.Weight, Live: new(core.Live)})
-				status.Nodes = append(status.Nodes, core.NodeStatus{ID: n.ID, Address: "10.0.100.100:8080", Verdict: "well", Duty: "up", Since: time.Now().UTC()})
+				status.Nodes = append(status.Nodes, core.NodeStatus{ID: n.ID, Address: "10.0.100.100:8080", Health: "healthy", AdminState: "up", Since: time.Now().UTC()})
 			}
 			pool.Seal()
 			s.Pools = append(s.Pools, pool)
@@ -138,7 +138,7 @@ func (w *world) serve(pool, node int, requests, errors uint64, took time.Duratio
 
 func (w *world) judge(pool, node int, verdict core.Health, reason string) {
 	n := &w.status.Pools[pool].Nodes[node]
-	n.Verdict = verdict.Verdict()
+	n.Health = verdict.String()
 	n.Reason = reason
 	n.Since = time.Now().UTC()
 }

@@ -32,7 +32,7 @@ func (s *state) cameHomeSeries() series {
 
 func (s *state) rateSeries() series {
 	h := s.view.History
-	high := math.Ceil(slices.Max(append([]float64{h.RateCeiling, 1}, h.Rate...))) // earlier releases send no ceiling
+	high := max(h.RateCeiling, 1)
 	r := series{title: "REQUESTS PER SECOND", values: h.Rate, step: time.Duration(h.StepSeconds) * time.Second, toCome: s.stepToCome(), high: high,
 		number: func(v float64) string { return human.Thousands(int(v)) }, pick: math.Max, style: accent}
 	if s.view.Groups != nil {

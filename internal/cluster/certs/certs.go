@@ -147,7 +147,7 @@ func (m *Manager) retryWithNewSettings(starting bool) {
 	for name, r := range m.records {
 		changed := r.Settings != m.target.Settings
 		if r.Settings == "" && starting {
-			// Release 0.3.0 does not record its settings. Without an account, it has never used this authority.
+			// A stored record may lack its settings. Without an account, this authority has never been used.
 			changed = m.account == nil
 		}
 		if changed && r.IsRetrying(m.target.Directory) && m.settings.Wants[name].Service == "" {

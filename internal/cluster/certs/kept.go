@@ -1,6 +1,6 @@
 package certs
 
-// A name has one record in use, which all releases read and exchange. When a certificate of another
+// A name has one record in use, which the balancers exchange. When a certificate of another
 // authority replaces it, each balancer keeps the old one in a file of its own. If the configuration
 // returns to that authority, the leader restores the certificate instead of ordering one.
 
@@ -12,7 +12,7 @@ import (
 	"roost/internal/cluster/certs/renewal"
 )
 
-// keptSuffix is not ".pem", so that release 0.3.0 ignores the files.
+// keptSuffix ends the names of the files whose certificates are not in use.
 const keptSuffix = ".kept"
 
 type keptID struct{ name, directory string }

@@ -142,7 +142,7 @@ func (c *Cluster) mayJoin(ctx context.Context, address string) bool {
 }
 
 // identify returns the name in the certificate of the member at an address. The name is empty if
-// the handshake fails, as it does with another key or with an agent of an earlier release.
+// the handshake fails, as it does with another key.
 func (c *Cluster) identify(ctx context.Context, address string) (name core.MemberID, reachable bool) {
 	conn, err := c.transport.DialTimeout(address, dialTimeout)
 	if err != nil {

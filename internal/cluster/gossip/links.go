@@ -140,7 +140,7 @@ func (c *Cluster) checkLink(ctx context.Context, list *memberlist.Memberlist, p 
 	return after.checking
 }
 
-// timeDial opens a connection and closes it again, which all releases ignore.
+// timeDial opens a connection and closes it again, which the peer ignores.
 func (c *Cluster) timeDial(ctx context.Context, address string) (took time.Duration, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
@@ -154,7 +154,7 @@ func (c *Cluster) timeDial(ctx context.Context, address string) (took time.Durat
 	return took, true
 }
 
-// detour queues a datagram for a peer that is reachable only by TCP. All releases accept a datagram
+// detour queues a datagram for a peer that is reachable only by TCP. It is sent
 // in a stream. Called with mu held, while Run is running.
 func (c *Cluster) detour(list *memberlist.Memberlist, p *peer, message []byte) {
 	if len(p.link.detoured) == maxDetoured {

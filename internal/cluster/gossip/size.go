@@ -1,8 +1,8 @@
 package gossip
 
 // No packet exceeds 1,280 bytes, the minimum MTU of IPv6 (RFC 8200, 5), because tunnels and
-// firewalls often drop larger packets or their fragments. Larger packets from earlier releases are
-// accepted. TestPacketsFitTheMinimumMTU checks these overheads against memberlist.
+// firewalls often drop larger packets or their fragments. TestPacketsFitTheMinimumMTU
+// checks these overheads against memberlist.
 const (
 	// maxPayload is the maximum UDP payload, after the headers of IPv6 and UDP.
 	maxPayload = 1280 - 40 - 8

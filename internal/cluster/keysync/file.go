@@ -180,7 +180,7 @@ func (k *Keys) load() {
 	})
 }
 
-// restore merges a savedChoices into the pools of the current snapshot. All releases write the time
+// restore merges a savedChoices into the pools of the current snapshot. The time always comes
 // before the pools.
 func (k *Keys) restore(r io.Reader) error {
 	d := json.NewDecoder(r)

@@ -30,7 +30,7 @@ const (
 	// for over a second on an overloaded machine.
 	upgradeTimeout = 3 * time.Second
 	// recallEvery is the least time from the start of one round to the next. It limits the work that
-	// clients with made-up cookies cause. A question to release 0.4.0 also takes two TCP connections.
+	// clients with made-up cookies cause.
 	recallEvery = 10 * time.Millisecond
 	// askAgainAfter is the pause after a balancer was unreachable.
 	askAgainAfter = 25 * time.Millisecond
@@ -142,7 +142,7 @@ func (k *Keys) recallRound(ctx context.Context, round []recall, linked bool) {
 		awaitsSuccessor := linked && k.awaitsSuccessor()
 		peers, complete := k.reachablePeers()
 		upgrading := k.upgrading()
-		for _, l := range k.links(ctx) {
+		for _, l := range k.links() {
 			if linked && !called[l] {
 				called[l] = true
 				ask(func() [][]byte { return callProcess(ctx, l, processRequest{Recall: question}) })

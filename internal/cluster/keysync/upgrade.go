@@ -24,11 +24,12 @@ type processRequest struct {
 }
 
 // links returns the links to the other processes of this balancer.
-func (k *Keys) links(ctx context.Context) []*upgrade.Link {
+func (k *Keys) links() []*upgrade.Link {
 	if l := k.successor.Load(); l != nil {
 		return []*upgrade.Link{l}
 	}
-	return k.o.Older.Answering(ctx)
+	older, _ := k.o.Older.Links()
+	return older
 }
 
 func callProcess(ctx context.Context, l *upgrade.Link, r processRequest) (batches [][]byte) {
@@ -36,7 +37,7 @@ func callProcess(ctx context.Context, l *upgrade.Link, r processRequest) (batche
 	if reply, err := l.Call(ctx, request); err == nil && json.Unmarshal(reply, &batches) == nil {
 		return batches
 	}
-	return nil // the process has exited, or is of a release that does not reply
+	return nil // the process has exited
 }
 
 // AnswerProcess replies to a call of another process of this balancer. An older process has no
@@ -75,7 +76,8 @@ func (k *Keys) askOlder(ctx context.Context, r keymemory.Request) {
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	var asking sync.WaitGroup
-	for _, l := range k.o.Older.Answering(ctx) {
+	older, _ := k.o.Older.Links()
+	for _, l := range older {
 		asking.Go(func() { k.merge(callProcess(ctx, l, processRequest{Recall: recallQuestion{r.Pool: r.Keys}}), true) })
 	}
 	asking.Wait()

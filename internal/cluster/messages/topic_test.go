@@ -9,7 +9,7 @@ import (
 	"roost/internal/core/keymemory"
 )
 
-// releasedQuestion has the layout of Question in release 0.3.0, with a field for each feature.
+// releasedQuestion has the layout of a Question on the wire, with a field for each feature.
 type releasedQuestion struct {
 	Question
 	Certificates []byte             `json:"Certificates,omitempty"`

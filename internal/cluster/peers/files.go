@@ -91,8 +91,8 @@ func (p *Peers) saveAddresses() {
 
 func (p *Peers) savedAddresses() []string { return loadLines(&p.files.addresses) }
 
-// savedNames returns the members' names by address. The file of addresses has no room for them,
-// because earlier releases dial every word in it.
+// savedNames returns the members' names by address. They come from the listings,
+// because every word in the file of addresses is an address.
 func (p *Peers) savedNames() map[string]core.MemberID {
 	names := map[string]core.MemberID{}
 	for _, saved := range p.SavedPeers() {

@@ -77,7 +77,7 @@ func TestRemovedKeyDoesNotReturn(t *testing.T) {
 	done := store.Keyring{Keys: [][]byte{rotatedKey()}, Changes: 3}
 	rotated := t.TempDir()
 	rotate(t, newNetwork(t).peer('a', keyedBy(original, rotated)))
-	byEarlierRelease := func(ring store.Keyring) string {
+	withoutCount := func(ring store.Keyring) string {
 		dir := t.TempDir()
 		if err := (keyFile{dir: dir, configured: keysID([][]byte{secret[:]})}).write(ring.Keys); err != nil {
 			t.Fatal(err)
@@ -89,8 +89,8 @@ func TestRemovedKeyDoesNotReturn(t *testing.T) {
 		stored store.Keyring
 	}{
 		"a backup was restored":         {rotated, halfway},
-		"an earlier release rotated":    {byEarlierRelease(done), store.Keyring{}},
-		"the balancer missed the end":   {byEarlierRelease(halfway), done},
+		"the count was not saved":       {withoutCount(done), store.Keyring{}},
+		"the balancer missed the end":   {withoutCount(halfway), done},
 		"the balancer missed all steps": {t.TempDir(), done},
 	} {
 		t.Run(name, func(t *testing.T) {

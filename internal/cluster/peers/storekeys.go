@@ -20,7 +20,7 @@ import (
 type storeKeys struct {
 	store store.Store
 	log   *slog.Logger
-	keys  keyFile          // earlier releases read and write only this file
+	keys  keyFile          // holds the keys, and is written first
 	steps atomicfile.State // holds savedKeyring
 
 	mu      sync.Mutex // guards the fields below, and orders writes to the files
@@ -48,7 +48,7 @@ func newStoreKeys(s store.Store, file keyFile, log *slog.Logger) *storeKeys {
 }
 
 // stepsBetween returns the fewest rotation steps that lead from one list of keys to another. It
-// accounts for a rotation by an earlier release, which did not count them.
+// accounts for a rotation whose keys were saved without their count.
 func stepsBetween(from, to [][]byte) (steps uint64) {
 	for _, key := range slices.Concat(from, to) {
 		same := func(other []byte) bool { return bytes.Equal(key, other) }

@@ -170,7 +170,7 @@ func (l *LB) states() map[string]string {
 			continue
 		}
 		for _, n := range p.Nodes {
-			online[n.ID] = n.Verdict == core.Healthy.Verdict() || n.Verdict == core.Degraded.Verdict()
+			online[n.ID] = n.Health == core.Healthy.String() || n.Health == core.Degraded.String()
 		}
 	}
 	states := map[string]string{}

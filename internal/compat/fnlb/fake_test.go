@@ -83,9 +83,9 @@ func (b *balancer) status() core.Status {
 	defer b.mu.Unlock()
 	p := core.PoolStatus{ID: Pool}
 	for id, v := range b.verdicts {
-		p.Nodes = append(p.Nodes, core.NodeStatus{ID: id, Verdict: v.Verdict()})
+		p.Nodes = append(p.Nodes, core.NodeStatus{ID: id, Health: v.String()})
 	}
-	return core.Status{Pools: []core.PoolStatus{{ID: ownPool, Nodes: []core.NodeStatus{{ID: "self", Verdict: "well"}}}, p}}
+	return core.Status{Pools: []core.PoolStatus{{ID: ownPool, Nodes: []core.NodeStatus{{ID: "self", Health: "healthy"}}}, p}}
 }
 
 // node parses an address, which must be host:port.

@@ -218,8 +218,8 @@ func TestFileSuitsTheVersionOfNginx(t *testing.T) {
 	write(t, o.templateFile(), string(f.template()))
 	served := decide([]peer{good}, anyPort)
 	cfg, err := parseConfiguration(configuration(f, o, served))
-	if err != nil || cfg.Engine == "std" { // "std" would cause a warning
-		t.Fatalf("parseConfiguration() = %+v, %v; want an engine other than std and no error", cfg, err)
+	if err != nil {
+		t.Fatal(err)
 	}
 	cfg.Pools[0].Intent.Nodes = served.Nodes["443-good"]
 	for version, want := range map[int][]string{

@@ -113,8 +113,8 @@ func TestLongListsShowOnlyTheDifference(t *testing.T) {
 	}
 }
 
-// Balancers compare digests to detect differing files, so a released version must compute the same digest for a file.
-func TestDigestMatchesReleasedVersion(t *testing.T) {
+// If the digest of a file changes, balancers report config_differs during an upgrade. Say so in docs/upgrading.md.
+func TestDigestOfAFileIsStable(t *testing.T) {
 	text := `
 routes:
   - { name: a, match: { host: "*.example.com", path: "/a/{x}", methods: [ GET ] }, key: [ "{x}", "cookie:s" ], pool: fn }
@@ -123,10 +123,8 @@ pools:
   fn: { nodes: [ a=127.0.0.1:1, b=127.0.0.1:2 ], pins: { k: { nodes: [ a ] } }, health: { probe: /up }, limits: { in_flight: 7 } }
   web: { nodes: [ 127.0.0.1:3 ], owner: available, homes: 1, retry: { tries: 2 } }
 `
-	for _, text := range []string{text, strings.Replace(text, "tries: 2", "tries: 2, on_503: true", 1)} {
-		if got, want := ClusterDigest(parse(t, text)).String(), "1923062f1fdd"; got != want {
-			t.Errorf("ClusterDigest = %s, want %s for:%s", got, want, text)
-		}
+	if got, want := ClusterDigest(parse(t, text)).String(), "ba227ec7c2c6"; got != want {
+		t.Errorf("ClusterDigest = %s, want %s", got, want)
 	}
 }
 
@@ -156,8 +154,8 @@ announced: [ { domains: example.com, pool: { pins: { k: { homes: %[2]s } } } } ]
 		if got := strings.Join(Between(was, now), "\n"); !regexp.MustCompile(want).MatchString(got) {
 			t.Errorf("Between = %q, want a match for %q", got, want)
 		}
-		if ClusterDigest(was) != ClusterDigest(now) {
-			t.Errorf("%s: the digest changed, unlike that of released versions", want)
+		if same := ClusterDigest(was) == ClusterDigest(now); same != (want == `^$`) {
+			t.Errorf("%s: same digest = %t, want that only without a change", want, same)
 		}
 	}
 }

@@ -89,7 +89,7 @@ func announcedSettings(r *core.AnnounceRule) []setting {
 	for _, pin := range r.Pool.Intent.Pins {
 		pins = append(pins, fmt.Sprintf("%q:%v/%d", pin.Key, pin.Nodes, pin.Homes))
 	}
-	return append(poolSettings(&r.Pool), custom("rate", ratesText(r.Rates)), local("pool.pins", pins)) // releases leave the pins out of the digest
+	return append(poolSettings(&r.Pool), custom("rate", ratesText(r.Rates)), custom("pool.pins", pins))
 }
 
 func serviceSettings(s *core.Service) []setting {

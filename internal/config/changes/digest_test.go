@@ -2,23 +2,23 @@ package changes
 
 import "testing"
 
-// Releases without keeps read these files as a cache, or as a pool with an owner.
-func TestDigestOmitsSettingsImpliedByTheKey(t *testing.T) {
+func TestDigestCoversTheSettingsInEffect(t *testing.T) {
 	for _, c := range []struct {
 		key, one, other string
 		same            bool
 	}{
-		{"cookie:id", "", "keeps: cache", true},
-		{"cookie:id", "spread: off", "keeps: cache, spread: off", true},
-		{"client_ip", "", "keeps: cache", true},
-		{"conversation", "", "keeps: cache", true},
-		{"conversation", "remember: 5m", "keeps: cache, remember: 5m", true},
-		{"conversation", "health: { interval: 3s }, queue: { length: 9 }", "keeps: cache, health: { interval: 3s }, queue: { length: 9 }", true},
-		{"conversation", "fallback: refuse", "keeps: cache, fallback: refuse", true},
+		{"cookie:id", "", "keeps: cache", false},
+		{"cookie:id", "", "keeps: sessions", true},
+		{"cookie:id", "spread: off", "keeps: cache, spread: off", false},
+		{"client_ip", "", "keeps: cache", false},
+		{"conversation", "", "keeps: cache", false},
+		{"conversation", "", "keeps: conversations", true},
+		{"conversation", "", "remember: 10m", true},
+		{"path", "", "keeps: cache", true},
 		{"conversation", "remember: 5m", "remember: 6m", false},
-		{"conversation", "", "limits: { head_timeout: 10m }", false},
+		{"conversation", "", "limits: { head_timeout: 11m }", false},
 		{"path", "keeps: rooms", "owner: available", true},
-		{"cookie:id", "", "spread: off", false},
+		{"path", "", "spread: off", false},
 		{"path", "", "keeps: sessions", false},
 		{"path", "remember: 10m", "keeps: conversations", false},
 	} {

@@ -61,7 +61,7 @@ func eachPart(c *core.Config, withNodes bool, visit func(part)) {
 	for i := range c.Pools {
 		p := &c.Pools[i]
 		if i == 0 || !sameSettings(&c.Pools[i-1], p, scratch) { // a file with many pools usually repeats their settings
-			own = t.settings(p, append(poolSettings(p), local("clients stay on their nodes", p.Settings.KeepsClients))...)
+			own = t.settings(p, poolSettings(p)...)
 		}
 		t.eachPoolPart(p, own, withNodes, visit)
 	}

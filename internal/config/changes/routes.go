@@ -45,7 +45,7 @@ func appendRouteSettings(s []setting, r *core.Route, bodies map[string]string) [
 	s = append(s, custom("match.host", hosts), custom("match.path", paths), custom("match.path_regex", regexpTexts(m)),
 		custom("match.headers", conditions(m.Fields)), custom("match.query", conditions(m.Query)), custom("match.json", memberConditions(m.JSON)),
 		custom("key", strings.Join(keys, ", ")),
-		local("key.verify", verifiers(r)), // releases leave it out of the digest
+		custom("key.verify", verifiers(r)),
 		custom("rate", ratesText(r.Rates)), custom("respond", respond), custom("redirect", redirect), custom("rewrite", rewrite))
 	return appendHeaderSettings(s, &r.Headers)
 }

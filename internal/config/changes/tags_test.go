@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"roost/internal/config"
 	"roost/internal/core"
 )
 
@@ -35,19 +34,6 @@ func TestEachFieldHasATagAndEachCustomSettingAText(t *testing.T) {
 	})
 }
 
-func TestDigestOfAllReleasedSettingsIsFrozen(t *testing.T) {
-	cfg, diags, err := config.Load("testdata/released.yaml")
-	if err != nil || diags.Failed() {
-		t.Fatalf("cannot load testdata/released.yaml: %v, %v", err, diags)
-	}
-	service := parse(t, `{ pools: { p: { service: shop } }, services: { shop: { command: [ "true" ], port: 3000 } } }`)
-	for want, cfg := range map[string]*core.Config{"dd15ee9c7a28": cfg, "2ab3aa6bfc99": service} {
-		if got := ClusterDigest(cfg).String(); got != want {
-			t.Errorf("the digest is %s, but release 0.3.0 computes %s", got, want)
-		}
-	}
-}
-
 // laterPool is a pool of a future release.
 type laterPool struct {
 	Pool   core.Pool     `setting:""`
@@ -65,11 +51,11 @@ type laterAuth struct {
 func TestNewFieldAffectsTheDigestOnlyWhenNotZero(t *testing.T) {
 	partOf := func(v any) part { return newPart("pool", "p", tags{}.settings(v, poolSettings(&core.Pool{})...)) }
 	digestOfPart := func(p part) core.Digest { return digestOf(func(visit func(part)) { visit(p) }) }
-	released := digestOfPart(partOf(&core.Pool{}))
+	before := digestOfPart(partOf(&core.Pool{}))
 	zero := partOf(&laterPool{})
 	auth := laterAuth{map[string]core.Secret{"a": core.Secret("hush")}}
 	hidden := "[a=" + core.Secret("hush").Fingerprint() + "]"
-	seen := map[core.Digest]bool{released: true}
+	seen := map[core.Digest]bool{before: true}
 	for _, c := range []struct {
 		pool     laterPool
 		changes  string
@@ -94,8 +80,8 @@ func TestNewFieldAffectsTheDigestOnlyWhenNotZero(t *testing.T) {
 			t.Errorf("the changes are %q, want %q", got, c.changes)
 		}
 		digest := digestOfPart(p)
-		if (c.inDigest && seen[digest]) || (!c.inDigest && digest != released) {
-			t.Errorf("change %q: digest %v, want a new digest: %t (without the change it is %v)", c.changes, digest, c.inDigest, released)
+		if (c.inDigest && seen[digest]) || (!c.inDigest && digest != before) {
+			t.Errorf("change %q: digest %v, want a new digest: %t (without the change it is %v)", c.changes, digest, c.inDigest, before)
 		}
 		seen[digest] = true
 		slices.Reverse(p.settings)

@@ -8,7 +8,7 @@ import (
 
 // A balancer asks its peers about an unknown session before it chooses a node. It chooses by load only
 // if all peers have responded, and no peer has asked about the same key. A peer that asks later gets the choice.
-// If two balancers ask each other, both go by the table, as releases up to 0.5.0 always do.
+// If two balancers ask each other, both go by the table.
 
 // PlacesByLoad reports whether an unknown session, whose choice is c, may take the least loaded node.
 func (m Memory) PlacesByLoad(c Choice, setting core.NewKeys, now mono.Time) bool {

@@ -95,7 +95,7 @@ func (o *outcomes) run(ctx context.Context) {
 func (o *outcomes) check(ctx context.Context, balancer core.MemberID, services []core.ServiceID) bool {
 	var all []core.AnnouncedStatus
 	body, err := o.ask(ctx, balancer)
-	if err != nil || json.Unmarshal(body, &all) != nil { // older releases do not support this query
+	if err != nil || json.Unmarshal(body, &all) != nil {
 		return false
 	}
 	before := o.logged

@@ -121,7 +121,7 @@ func TestStatusHasHealthChecksAndMissingCertificates(t *testing.T) {
 	describe()
 	for name, warnings := range map[string]int{"*.test": 0, "SHOP.test": 0, "blog.test": 1} {
 		status := core.Status{
-			Pools:     []core.PoolStatus{{ID: "shop", Nodes: []core.NodeStatus{{Address: "10.0.0.1:3000", Verdict: core.Unhealthy.Verdict()}}}},
+			Pools:     []core.PoolStatus{{ID: "shop", Nodes: []core.NodeStatus{{Address: "10.0.0.1:3000", Health: core.Unhealthy.String()}}}},
 			Listeners: []core.ListenerStatus{{Name: s.Config().Listeners[0].Name, Certificates: []core.CertStatus{{Names: []string{name}}}}},
 		}
 		s.Describe(&status)

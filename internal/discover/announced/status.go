@@ -35,7 +35,7 @@ func (s *Services) Describe(status *core.Status) {
 func markUnhealthy(a *core.AnnouncedStatus, pool *core.PoolStatus) {
 	reasons := map[string]string{}
 	for i := range pool.Nodes {
-		if n := &pool.Nodes[i]; n.Verdict == core.Unhealthy.Verdict() {
+		if n := &pool.Nodes[i]; n.Health == core.Unhealthy.String() {
 			reasons[n.Address] = cmp.Or(n.Reason, "it fails the balancer's health checks")
 		}
 	}

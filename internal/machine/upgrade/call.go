@@ -28,8 +28,7 @@ type calls struct {
 	ended   bool
 }
 
-// Call sends a request and waits for the reply. Another goroutine must be calling Receive. Releases
-// up to 0.3.0 never reply.
+// Call sends a request and waits for the reply. Another goroutine must be calling Receive.
 func (l *Link) Call(ctx context.Context, request []byte) ([]byte, error) {
 	id := rand.Uint64()
 	reply := l.calls.add(id)

@@ -22,8 +22,8 @@ import (
 // process stays linked to the latest one even if the processes in between have exited.
 //
 // Messages are JSON, one per line. Except for placements, each message carries the full state, so a
-// later message makes up for a lost one. Different versions of Roost exchange these messages, so
-// fields may be added but never changed. A version that predates links neither sends nor reads.
+// later message makes up for a lost one. Two consecutive releases exchange these messages, so
+// a field changes only as docs/dev/formats.md describes.
 type Link struct {
 	conn    net.Conn
 	lines   *bufio.Scanner
@@ -58,8 +58,8 @@ type Open struct {
 	Nodes     []OpenNode     `json:"nodes,omitempty"`
 	Pools     []OpenPool     `json:"pools,omitempty"`
 	Census    []core.Census  `json:"census,omitempty"`
-	Answers   bool           `json:"answers,omitempty"` // the process replies to calls
-	Stays     bool           `json:"stays,omitempty"`   // the process has received no signal to stop; earlier releases do not report that
+	Answers   bool           `json:"answers,omitempty"` // always true; only release 0.10.0 reads it
+	Stays     bool           `json:"stays,omitempty"`   // the process has received no signal to stop
 }
 
 // OpenPool is a pool for which an older process accepts placements.
@@ -94,7 +94,7 @@ type NodeState struct {
 	Closed bool        `json:"closed,omitempty"` // the node gets no new traffic
 	Cut    bool        `json:"cut,omitempty"`    // its remaining connections are closed
 	CutAt  int64       `json:"cut_at,omitempty"` // when they will be closed, in Unix nanoseconds
-	// Unhealthy means that this balancer finds the node unhealthy. Its name in JSON is that of earlier releases.
+	// Unhealthy means that this balancer finds the node unhealthy.
 	Unhealthy bool `json:"dead,omitempty"`
 	// Lost means that the node's machine is unreachable. The older process closes its connections
 	// to the node, unless it still receives traffic from the node.

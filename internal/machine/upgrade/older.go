@@ -62,28 +62,6 @@ func (o *OlderProcesses) list() []*olderProcess {
 // Exist reports whether there is an older process. It takes no lock.
 func (o *OlderProcesses) Exist() bool { return o.count.Load() > 0 }
 
-// Answering returns the links to the older processes that reply to calls. Only the parent's first
-// message shows which those are, so Answering waits for that message until ctx is done.
-func (o *OlderProcesses) Answering(ctx context.Context) (links []*Link) {
-	o.mu.Lock()
-	parent := o.parent
-	o.mu.Unlock()
-	if parent != nil {
-		select {
-		case <-parent.firstMessage:
-		case <-ctx.Done():
-		}
-	}
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for _, p := range o.all {
-		if p.open.Answers {
-			links = append(links, p.link)
-		}
-	}
-	return links
-}
-
 // Links returns the links to all older processes, for passing to this process's successor. open
 // returns their last reported states, in the same order.
 func (o *OlderProcesses) Links() (links []*Link, open func() []Open) {
@@ -227,7 +205,7 @@ func (o *OlderProcesses) sendUpdates(ctx context.Context, current InForce) {
 		states = now
 		for i, p := range all {
 			if updates := p.placements(s, &open[i], open, current.Tables, time.Now()); due || len(updates) > 0 {
-				p.link.Send(Message{NodeStates: &states, Placements: updates}) // fails if the process is stopped or is an old version
+				p.link.Send(Message{NodeStates: &states, Placements: updates}) // fails if the process is stopped
 			}
 		}
 		select {

@@ -1,9 +1,7 @@
 package upgrade
 
 import (
-	"context"
 	"reflect"
-	"sync"
 	"testing"
 	"time"
 
@@ -117,23 +115,5 @@ func TestCountsOfOlderProcessesAreAddedToStatus(t *testing.T) {
 	ls := o.AddListeners([]core.ListenerStatus{{Name: "web", Address: "a:80", Connections: 1}})
 	if len(ls) != 2 || ls[0].Connections != 4 || ls[1].Name != "gone" || !ls[1].Retired || ls[1].Connections != 1 {
 		t.Errorf("AddListeners = %+v, want web with 4 connections, and gone retired with 1", ls)
-	}
-}
-
-// A peer may ask for a session before this process has read the message that its parent has sent.
-func TestAnsweringWaitsForTheParentsFirstMessage(t *testing.T) {
-	var running sync.WaitGroup
-	t.Cleanup(running.Wait)
-	parent, toParent := twoEnds(t)
-	if err := parent.Send(Message{Open: &Open{Answers: true}}); err != nil {
-		t.Fatal(err)
-	}
-	var o OlderProcesses
-	o.Attach([]*Link{toParent}, func(_ string, run func(context.Context) error) func() {
-		running.Go(func() { run(t.Context()) })
-		return func() {}
-	})
-	if got := o.Answering(t.Context()); len(got) != 1 || got[0] != toParent {
-		t.Errorf("Answering() = %v, want the link to the parent", got)
 	}
 }

@@ -15,9 +15,8 @@ import (
 // and does not wait for a drain. The child of an upgrade therefore starts itself once more, and the copy is
 // adopted by systemd when this intermediate process exits.
 //
-// The child takes that step, so that it also works when an earlier release starts the upgrade. To the parent,
-// the intermediate process looks like a wrapper script. It stays until the copy is ready, so that the parent
-// gets the exit status of one that fails.
+// To the parent, the intermediate process looks like a wrapper script. It stays until the copy is ready, so that
+// the parent gets the exit status of one that fails.
 
 const (
 	// intermediateVariable holds the ID of the intermediate process.

@@ -64,7 +64,7 @@ func (r *Replaced) Follow(ctx context.Context, l *Link) error {
 			round++
 		}
 		if r.placed == nil {
-			continue // the other process may be an old version that does not read
+			continue // the latest process has not sent its first message yet
 		}
 		if now = cutDue(now, offset, mono.Now()); changed || !slices.Equal(now, states) {
 			states = now

@@ -12,8 +12,8 @@ import (
 // Count returns the number of older processes that are still running.
 func (o *OlderProcesses) Count() int { return len(o.list()) }
 
-// Terminate sends SIGTERM to all older processes. It uses a signal because earlier releases would
-// ignore a new kind of message. Call it only once, since a second signal aborts a drain.
+// Terminate sends SIGTERM to all older processes. Call it only once, since a second signal aborts
+// a drain.
 func (o *OlderProcesses) Terminate() error {
 	var errs []error
 	for _, p := range o.list() {

@@ -15,8 +15,7 @@ type Announcements struct {
 	Services []core.Announcement `json:"Services"`
 }
 
-// announceTimeout is how long a restarted member has to announce its services again. Older releases
-// send no announcements.
+// announceTimeout is how long a restarted member has to announce its services again.
 const announceTimeout = time.Minute
 
 // reportAnnouncers emits an Announced action if the announcements have changed.

@@ -19,12 +19,12 @@ func TestAnnouncementExpiry(t *testing.T) {
 	reachable := func(ms ...core.Member) Event { return MembersChanged{append(ms, self)} }
 	const restart = "the balancer is restarted"
 	for name, steps := range map[string][]any{ // a step is an event, a delay, a restart, or whether the announcement must be in effect
-		"silent":           {reachable(other), 9 * time.Minute, true, 2 * time.Minute, false},
-		"leaves":           {PeerMessage{app, State{Leaving: true}}, true, reachable(other), false},
-		"forgotten":        {reachable(), MemberForgotten{"app"}, false},
-		"withdrawn":        {PeerMessage{app, Announcements{}}, false},
-		"an older version": {reachable(restarted), 50 * time.Second, true, 20 * time.Second, false},
-		"cut off":          {restart, true, 55 * time.Minute, true, reachable(other), 9 * time.Minute, true, 2 * time.Minute, false},
+		"silent":          {reachable(other), 9 * time.Minute, true, 2 * time.Minute, false},
+		"leaves":          {PeerMessage{app, State{Leaving: true}}, true, reachable(other), false},
+		"forgotten":       {reachable(), MemberForgotten{"app"}, false},
+		"withdrawn":       {PeerMessage{app, Announcements{}}, false},
+		"no announcement": {reachable(restarted), 50 * time.Second, true, 20 * time.Second, false},
+		"cut off":         {restart, true, 55 * time.Minute, true, reachable(other), 9 * time.Minute, true, 2 * time.Minute, false},
 	} {
 		w := NewWorld(Origin{Self: self})
 		now := mono.Time(1)

@@ -90,7 +90,7 @@ func TestNodesThatDieAndReturnAreSeenByRealProbes(t *testing.T) {
 	}
 	b = serveOn(t, address)
 	defer b.Close()
-	log.await(t, "node is healthy", "node=b", "health=healthy was=dead was_health=unhealthy")
+	log.await(t, "node is healthy", "node=b", "health=healthy was_health=unhealthy")
 	p := publish()
 	if p.Nodes[1].EffectiveWeight != core.WeightOne || p.Liveness.IsDead(1) || p.ActiveNodes != 2 {
 		t.Errorf("pool after b recovered: %+v; want b alive with its full weight, and 2 active nodes", p)
@@ -98,5 +98,5 @@ func TestNodesThatDieAndReturnAreSeenByRealProbes(t *testing.T) {
 	p.Nodes[0].Live.Requests.Add(1)
 	p.Nodes[0].Live.ConnectFail.Add(1)
 	log.await(t, "node is unhealthy", "node=a", "a connection failed")
-	log.await(t, "node is healthy", "node=a", "health=healthy was=dead was_health=unhealthy")
+	log.await(t, "node is healthy", "node=a", "health=healthy was_health=unhealthy")
 }

@@ -10,7 +10,7 @@ import (
 
 // In an upgrade, a balancer is missing from gossip for a moment, and the lease may have no reachable holder. Neither the
 // new process nor its peers can tell this gap from a partition. They do not route strict keys meanwhile,
-// but requests wait instead of failing. Waiting needs no help from the old process, whatever its release.
+// but requests wait instead of failing. Waiting needs no help from the old process.
 // If the old process handed over its view of the cluster instead, the view could be stale, and would not help the peers.
 
 // rejoinTimeout is how long the new process of an upgrade waits for its peers before it judges nodes

@@ -7,7 +7,7 @@ import (
 	"roost/internal/core/mono"
 )
 
-// Summary describes an unhealthy node to the process that replaces this one. Other releases read its JSON.
+// Summary describes an unhealthy node to the process that replaces this one. The next release reads its JSON.
 type Summary struct {
 	Reason       string        `json:"reason"`
 	Age          time.Duration `json:"age"`

@@ -210,7 +210,7 @@ func TestUnhealthyNodesAreLeftOutForHAProxyToo(t *testing.T) {
 	f.setting.Listeners = []string{"web"}
 	f.config.Listeners = []core.Listener{{Name: "web", Address: ":80", Routes: f.config.Routes}}
 	f.start()
-	f.known.Pools[0].Nodes = []core.NodeStatus{{ID: "a", Address: "127.0.0.1:1"}, {ID: "b", Address: "127.0.0.1:2", Verdict: core.Unhealthy.Verdict()}}
+	f.known.Pools[0].Nodes = []core.NodeStatus{{ID: "a", Address: "127.0.0.1:1"}, {ID: "b", Address: "127.0.0.1:2", Health: core.Unhealthy.String()}}
 	f.rerender(f.t.Context())
 	if text := string(f.wanted.Text); !strings.Contains(text, "127.0.0.1:1") || strings.Contains(text, "127.0.0.1:2") {
 		t.Errorf("want the healthy node 127.0.0.1:1 but not the unhealthy 127.0.0.1:2 in the file, got:\n%s", text)

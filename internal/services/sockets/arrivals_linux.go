@@ -31,8 +31,8 @@ type Arrivals struct {
 	closed   bool
 }
 
-// arrivalSignal is ignored by default, so it cannot kill a supervisor that is in execve or that runs
-// an older version. Unlike a real-time signal, it has no queue that could overflow.
+// arrivalSignal is ignored by default, so it cannot kill a supervisor that is in execve. Unlike a
+// real-time signal, it has no queue that could overflow.
 const arrivalSignal = unix.SIGWINCH
 
 // ignoreTime is how long Ignore waits for its connection, whose dial may fail.

@@ -24,7 +24,7 @@ type processes struct {
 	*group.Group
 	docker    bool                        // the command is "docker run"
 	agent     *agent                      // nil without a container, or if it does not get our listener
-	engine    *containerEngine            // nil without a container, or if an earlier release started it
+	engine    *containerEngine            // nil without a container
 	published *published                  // set instead of agent if the container does not get our listener
 	container atomic.Pointer[group.Group] // nil until the container has started
 	monitor   atomic.Int64                // PID of Podman's container monitor if it was reparented to us, else 0

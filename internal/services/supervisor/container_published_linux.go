@@ -39,7 +39,7 @@ type containerState struct {
 }
 
 // hostPort returns the port on 127.0.0.1 that leads to a port of the container, or 0. It prefers
-// the same number, which earlier releases assume after a rollback.
+// the same number if there are several.
 func (c *containerState) hostPort(port uint16) (found uint16) {
 	for _, b := range c.NetworkSettings.Ports[fmt.Sprint(port, "/tcp")] {
 		n, _ := strconv.ParseUint(b.HostPort, 10, 16)

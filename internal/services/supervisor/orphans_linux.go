@@ -114,8 +114,8 @@ func readRunningFiles(files []string) (stopTimeouts map[*group.Group]time.Durati
 }
 
 // markedOrphans finds orphaned processes by their environment, which works unless they have
-// overwritten it. It covers programs without a running file: those from earlier releases, and any
-// that the supervisor was just starting.
+// overwritten it. It covers the programs that the supervisor was just starting, which have no
+// running file yet.
 func (s *supervisor) markedOrphans() (groups []*group.Group, pids []int) {
 	const variable = "ROOST_GROUP="
 	mark := []byte(variable + groupPrefix(s.o))

@@ -7,8 +7,8 @@ import (
 	"roost/internal/store"
 )
 
-// The gossip keys are a row of roost_members, because earlier releases reject a newer schema. They
-// take the row for a member without an address.
+// The gossip keys are a row of roost_members, which needs no change of the schema. As a
+// member, the row has no address.
 const (
 	keyringRow  = "@keys"        // a member's name cannot contain @
 	keyringSeen = int64(1) << 62 // never expires

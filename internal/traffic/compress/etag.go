@@ -52,7 +52,7 @@ func (r *Request) AppendCondition(dst []byte, name, value string, reads bool) []
 }
 
 // CopyTag returns the element of an If-None-Match value that names a compressed copy of the response
-// with a strong tag, or "". The weak form counts, because earlier releases sent it.
+// with a strong tag, or "". The weak form counts, because clients may hold it.
 func (r *Request) CopyTag(list, tag string) string {
 	for list != "" && tag != "" {
 		var listed string

@@ -136,7 +136,7 @@ func TestPoolCookieCarriesAFailoverToAnotherBalancer(t *testing.T) {
 		s.wantVisit(shared, moved) // a client or a CDN may drop the pool's cookie
 	}
 
-	// A peer of an earlier release moves the session back, and updates only the memory.
+	// A peer moves the session back, and the client does not store the new cookie.
 	pick.Bind(first.pool, first.pool.Table.Hash.Sum([]byte(shared)), failed, first.now)
 	if node, set := first.visitWithPoolCookie(shared, own); node != failed || set == "" {
 		t.Errorf("after a later move: node %d and the cookie %q, want node %d and a new cookie", node, set, failed)

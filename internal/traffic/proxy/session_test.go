@@ -242,7 +242,7 @@ func TestUnknownSessionUsesTheTableAndMayBeRecalled(t *testing.T) {
 	s := newSite(t, core.MissingSetCookie)
 	s.pool.Nodes[0].Live.InFlight.Store(100)
 	for i := range 30 {
-		released := fmt.Sprintf("%032x", i) // the cookie format of release 0.3.0
+		released := fmt.Sprintf("%032x", i) // a cookie that names no node
 		s.wantVisit(released, s.pool.Table.Homes(nil, s.pool.Table.Hash.Sum([]byte(released)), nil)[0])
 	}
 	for cookie, want := range map[string]core.Obstacle{"unknown": core.KeyUnknown, strings.Repeat("0", 24) + ".123456789abc": core.NodeUnknown} {

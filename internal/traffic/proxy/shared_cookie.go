@@ -15,7 +15,7 @@ import (
 // node in the value counts only if the pool has that node and remembers none.
 //
 // A node that the value does not name is also written to the pool's own cookie, for balancers that do
-// not share this memory. Earlier releases update only the memory, so the more recent of the two counts.
+// not share this memory. The client may not have stored that cookie, so the more recent of the two counts.
 func (x *Exchange) useSharedCookie() {
 	tag, named := sticky.Node(x.Key.Bytes)
 	if !named {

@@ -80,7 +80,7 @@ func Compile(routes []*core.Route) {
 
 func matchText(m *core.Match) string {
 	var b strings.Builder
-	// Balancers of all releases must derive the same ID, so the first host stands apart.
+	// Balancers must derive the same ID during an upgrade, so this text is part of the protocol.
 	first := min(len(m.Hosts), 1)
 	fmt.Fprintf(&b, "%q %q %q", strings.Join(m.Hosts[:first], ""), m.Hosts[first:], m.Methods)
 	for i := range m.Paths {

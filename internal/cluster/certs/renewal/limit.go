@@ -18,7 +18,7 @@ type Want struct {
 // Order is an entry in the log of recent orders.
 type Order struct {
 	At        time.Time      `json:"at"`
-	Directory string         `json:"directory,omitempty"` // the authority; "" in a log of release 0.3.0
+	Directory string         `json:"directory,omitempty"` // the authority; a stored order without one counts for all
 	Service   core.ServiceID `json:"service,omitempty"`   // set for an announced name without a certificate
 }
 

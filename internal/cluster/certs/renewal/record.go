@@ -34,7 +34,7 @@ type Record struct {
 	Error        string    `json:"error,omitempty"`
 	FailingSince time.Time `json:"failing_since,omitzero"`
 
-	// Release 0.3.0 drops these three fields when it stores or forwards a record.
+	// A stored record may lack these three fields.
 	Tried    string               `json:"tried,omitempty"`    // the authority of the attempts
 	Settings string               `json:"settings,omitempty"` // Target.Settings of the last attempt
 	Pauses   map[string]time.Time `json:"pauses,omitempty"`   // the end of each authority's pause for this name

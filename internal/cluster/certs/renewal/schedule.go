@@ -104,7 +104,7 @@ func (r *Record) Succeed(now time.Time, directory, account string, leaf *x509.Ce
 }
 
 // Adopt returns the record that replaces r's certificate with that of other. The certificate counts
-// as obtained now even if it is older, because all releases prefer the one that was obtained last.
+// as obtained now even if it is older, because balancers prefer the one that was obtained last.
 func (r *Record) Adopt(now time.Time, other *Record) *Record {
 	successor := r.next(now)
 	next := *other

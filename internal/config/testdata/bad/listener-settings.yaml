@@ -2,7 +2,7 @@ listeners:
   "web 1": {}
   -x: {}
   web:
-    trust: [ 10.0.0.0/33, 10.0.0.1/8, any ]
+    trusted_proxies: [ 10.0.0.0/33, 10.0.0.1/8, any ]
     forwarded: xff
     via: "a b"
     http2: on

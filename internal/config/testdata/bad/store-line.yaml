@@ -1,1 +1,1 @@
-{ pools: { fn: { nodes: [ "a:1" ] } }, store: "mysql://fn:hush/hush@tcp(db:3306)", engin: std }
+{ pools: { fn: { nodes: [ "a:1" ] } }, store: "mysql://fn:hush/hush@tcp(db:3306)", loop: std }

@@ -1,8 +1,7 @@
 listeners:
   web:
-    trusted_proxies: [ 10.0.0.0/8 ]
-    trust: [ 0.0.0.0/0 ]
-  empty: { address: ":81", Trust: [], trusted-proxies: [] }
+    trust: [ 10.0.0.0/8 ]
   typo: { address: ":82", trusted_proxy: 10.0.0.0/8 }
-trust: 10.0.0.0/8
+trusted_proxies: 10.0.0.0/8
+engine: auto
 pools: { fn: { nodes: [ "10.0.0.1:80" ] } }

@@ -6,13 +6,13 @@ listeners:
     address: "[::FFFF:10.0.0.1]:80"
     tls: { certificates: [ { cert: good.pem, key: good.key, ocsp: good.ocsp } ], min_version: "1.3", client_auth: optional, client_ca: [ good.pem, other.pem ], ticket_keys: ticket.80 }
     limits: { connections: 5, head: 1024, fields: 8, body: 10MiB, head_timeout: 1500ms, idle_timeout: 24h, body_timeout: 1ms, send_timeout: 2m, min_body_rate: 1000 }
-    trust: [ 10.1.2.3/8, 2001:db8::1, "::ffff:192.0.2.1" ]
+    trusted_proxies: [ 10.1.2.3/8, 2001:db8::1, "::ffff:192.0.2.1" ]
     forwarded: both
     via: "off"
     http2: false
     upgrades: []
     debug_header: true
-  edge: { address: "LocalHost:81", tls: true, upgrades: ~, trust: 10.0.0.0/8, via: "~" }
+  edge: { address: "LocalHost:81", tls: true, upgrades: ~, trusted_proxies: 10.0.0.0/8, via: "~" }
   plain: { address: "unix:/run/$${web}.sock", tls: false }
   own: { service: shop, address: ":82", tls: no }
 routes:
@@ -45,7 +45,6 @@ pools:
 state: state
 store: ../roost.db
 gossip: { listen: "10.0.0.1:7000", member: lb-1, advertise: "203.0.113.7", join: [ LB2, "lb3:7000", "2001:db8::1" ], key: gossip.key }
-engine: std
 loops: 4
 admin: { listen: "[::]:7070", tls: { cert: other.pem, key: other.key }, names: [ LB.example.com, roost ], socket: run/roost.sock, token: run/token, open_metrics: true }
 log: { level: debug, format: json, access: /var/log/roost.log }

@@ -18,7 +18,7 @@ const (
 )
 
 // detail returns the value of state.detail for a session. Sessions have no size, so their marks take
-// the values after maxSize. Earlier releases pass these on as sizes, and clear them with a request.
+// the values after maxSize.
 func (m marks) detail() uint16 {
 	if m == 0 {
 		return 0

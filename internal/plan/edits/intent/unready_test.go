@@ -100,7 +100,7 @@ func TestOneRegistryMakesAPoolExact(t *testing.T) {
 	}{
 		{"kubernetes:api", true, true},
 		{"docker:app=api", true, false},
-		{"kubernetes:api", false, false}, // from an earlier release
+		{"kubernetes:api", false, false}, // from a saved listing
 	} {
 		l := listing(c.source)
 		l.Exact = c.exact

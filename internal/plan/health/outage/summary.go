@@ -7,8 +7,8 @@ import (
 )
 
 // Summary passes a Record on to the process that replaces this one, so that a node does not regain the sessions
-// that it has lost. Silence or a hang that does not count yet begins anew, and so does the grace of rooms. Other releases
-// read its JSON, so the values of Symptom must not change.
+// that it has lost. Silence or a hang that does not count yet begins anew, and so does the grace of rooms. The next release
+// reads its JSON, so the values of Symptom must not change.
 type Summary struct {
 	Symptom       Symptom       `json:"symptom"`
 	LastCheck     Symptom       `json:"last_check"`

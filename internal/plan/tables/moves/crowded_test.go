@@ -12,18 +12,22 @@ import (
 
 func TestNewNodeTakesSleepersOnlyIfNoSlotIsFree(t *testing.T) {
 	f := newFleet(t, 1, 3, times(100_000, 1)...)
-	f.OlderPeers = true
-	f.count()
-	for k := range f.groups {
-		f.groups[k] = 0
-	}
-	f.now = f.now.Add(reconnectTime)
-	f.count()
+	f.sleepAtOnce(1)
+	f.rememberCoarsely()
 	f.join(1)
 	f.now = f.now.Add(steadyAfter)
 	if f.run(time.Second); f.shareOfNewKeys(3) < 0.22 || len(f.moves) > 26_000 || f.scope.Even {
 		t.Errorf("the new node has %.2f of the keys, and %d groups moved; want at least 0.22, at most 26000, and the rebalance finished", f.shareOfNewKeys(3), len(f.moves))
 	}
+}
+
+// rememberCoarsely marks the whole coarse range of each group as used, as in a pool with more than MaxFineRanges.
+func (f *fleet) rememberCoarsely() {
+	var ranges core.KeyRangeSet
+	for k := range f.groups {
+		ranges.Add(core.FineRange(k).Coarse())
+	}
+	f.Restore(History{Hash: f.Table.Hash.Sum(nil), SlotBits: f.Table.SlotBits, Idle: []IdleRanges{{For: time.Second, Ranges: ranges.Take()}}})
 }
 
 func TestFullNodeGetsFewNewGroupsAmongThousands(t *testing.T) {
@@ -145,11 +149,10 @@ func TestRebalanceFirstSeparatesConnectedGroupsFromSleepers(t *testing.T) {
 	}
 }
 
-// saturatedFleet returns a fleet whose table cannot grow, with sleeping groups in most slots of its nodes.
+// saturatedFleet returns a fleet of five nodes whose table would gain nothing by growing, with sleeping groups in most slots of its nodes.
 // Those in the upper half of the hash space have been idle for longer. The third node has none.
-func saturatedFleet(t *testing.T, nodes int) *fleet {
-	f := fleetWith(t, make(layout, nodes))
-	f.OlderPeers = true
+func saturatedFleet(t *testing.T) *fleet {
+	f := fleetWith(t, make(layout, 5))
 	f.count()
 	idle := []IdleRanges{{For: time.Minute}, {For: 30 * time.Minute}}
 	for i := range core.KeyHash(1 << core.CoarseRangeBits) {
@@ -162,7 +165,7 @@ func saturatedFleet(t *testing.T, nodes int) *fleet {
 }
 
 func TestSaturatedPoolGivesItsOldestSleepersToASteadyNode(t *testing.T) {
-	f := saturatedFleet(t, 3)
+	f := saturatedFleet(t)
 	before := f.firstHomes()
 	taken := func() (older, newer int) {
 		for slot, home := range f.firstHomes() {
@@ -184,13 +187,13 @@ func TestSaturatedPoolGivesItsOldestSleepersToASteadyNode(t *testing.T) {
 	want(t, "slots taken before the node is steady", older+newer, 0)
 	f.wait(steadyAfter)
 	f.rebalance()
-	if older, newer := taken(); older < 850 || newer > 0 {
-		t.Errorf("the node took %d older and %d newer slots, want at least 850 and 0", older, newer)
+	if older, newer := taken(); older < 620 || newer > 0 {
+		t.Errorf("the node took %d older and %d newer slots, want about a fifth of the 3,277 sleepers, and none of the newer", older, newer)
 	}
 }
 
 func TestNodeInItsGraceKeepsItsSleepersInASaturatedPool(t *testing.T) {
-	f := saturatedFleet(t, 5)
+	f := saturatedFleet(t)
 	f.Nodes[1].Unhealthy = core.UnhealthyInGrace
 	before := f.Table.HomeSlots()
 	f.wait(steadyAfter)
@@ -201,10 +204,10 @@ func TestNodeInItsGraceKeepsItsSleepersInASaturatedPool(t *testing.T) {
 }
 
 func TestSleepersStayWhileConnectedGroupsCanFillANewNode(t *testing.T) {
-	f := newFleet(t, 1, 3, times(60_000, 1)...)
-	f.OlderPeers = true
+	f := newFleet(t, 1, 3, times(90_000, 1)...)
 	f.divide(core.CoarseRangeBits)
 	f.sleepAtOnce(2)
+	f.rememberCoarsely()
 	f.join(1)
 	f.count()
 	want(t, "Saturated", f.Saturated(), true)

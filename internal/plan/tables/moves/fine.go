@@ -30,7 +30,7 @@ func (p *Planner) Reduce(ranges core.KeyRanges) core.KeyRanges {
 
 // staysCoarse reports whether the pool has no use for fine ranges, given the number of its ranges.
 func (p *Planner) staysCoarse(ranges int) bool {
-	return len(p.slots) <= 1<<core.CoarseRangeBits && (ranges <= smallPool || p.pool.OlderPeers)
+	return len(p.slots) <= 1<<core.CoarseRangeBits && ranges <= smallPool
 }
 
 // coverage returns how many of 1<<bits slots the remembered ranges would occupy.
@@ -54,17 +54,10 @@ func (p *Planner) outgrowsCoarse() bool {
 // Saturated reports whether even the largest table that the pool may have would lack empty slots.
 func (p *Planner) Saturated() bool {
 	if p.staysCoarse(len(p.seen)) {
-		return p.outgrowsCoarse()
+		return false
 	}
-	bits := max(p.slotBitsLimit(), p.pool.Table.SlotBits)
+	bits := max(maxSlotBits, p.pool.Table.SlotBits)
 	return p.coverage(bits) > 1<<bits*7/10
-}
-
-func (p *Planner) slotBitsLimit() uint8 {
-	if p.pool.OlderPeers {
-		return core.CoarseRangeBits
-	}
-	return maxSlotBits
 }
 
 // stepEvery returns the interval between steps. Each step stores the whole table, so a large table

@@ -16,7 +16,6 @@ func TestSleepersBeyondTheCoarseRangesStayAfterARestart(t *testing.T) {
 	f.restart()
 	f.join(1)
 	f.run(StepEvery)
-	f.OlderPeers = true // too late to matter
 	f.now = f.now.Add(steadyAfter)
 	if f.run(time.Second); f.shareOfNewKeys(3) < 0.16 || len(f.moves) > 0 || f.Saturated() {
 		t.Errorf("the new node gets %.2f of new keys, %d groups moved, Saturated = %t; want at least 0.16, 0 and false", f.shareOfNewKeys(3), len(f.moves), f.Saturated())
@@ -82,7 +81,6 @@ func TestFewGroupsInALargeTableAreLocatedExactly(t *testing.T) {
 
 func TestGroupsThatShareFewSlotsDoNotSaturateThePool(t *testing.T) {
 	f := fleetWith(t, layout{{}})
-	f.OlderPeers = true
 	for r := range core.KeyRange(40_000) {
 		f.Census.Ranges = append(f.Census.Ranges, r)
 	}

@@ -104,7 +104,7 @@ type IdleRanges struct {
 	Ranges core.KeyRanges `json:"Ranges"`
 }
 
-// idleRangesJSON adds the parts of the ranges in a field that earlier releases ignore.
+// idleRangesJSON adds the parts of the ranges as a field of their own.
 type idleRangesJSON struct {
 	plainIdleRanges
 	Parts []byte `json:"Parts,omitempty"`

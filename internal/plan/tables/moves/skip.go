@@ -81,7 +81,7 @@ func (n *node) awaitsMoves() bool {
 }
 
 func (p *Pool) equal(o *Pool) bool {
-	sameSettings := p.Settings == o.Settings && p.Raw == o.Raw && p.OlderPeers == o.OlderPeers
+	sameSettings := p.Settings == o.Settings && p.Raw == o.Raw
 	sameNodes := p.Table == o.Table && slices.Equal(p.Nodes, o.Nodes) && slices.Equal(p.Dead.Dead, o.Dead.Dead)
 	if !sameSettings || !sameNodes {
 		return false

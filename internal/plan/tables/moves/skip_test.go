@@ -42,7 +42,6 @@ func TestNoChangeOfARestingPoolIsSkipped(t *testing.T) {
 		"table":      func(p *Pool) { p.Table = place.Divide(p.Table, 13) },
 		"settings":   func(p *Pool) { p.Settings.Rate++ },
 		"listeners":  func(p *Pool) { p.Raw = true },
-		"peers":      func(p *Pool) { p.OlderPeers = true },
 		"nodes":      func(p *Pool) { p.Nodes = []Node{{Draining: true}, {}} },
 		"dead nodes": func(p *Pool) { p.Dead = &core.Liveness{Dead: []uint64{1}} },
 		"census":     func(p *Pool) { p.Census.Waiting++ },

@@ -49,8 +49,8 @@ func Move(prev *core.Table, slots map[uint32]core.NodeRef, keys map[core.KeyHash
 }
 
 // Divide returns a table with 1<<bits slots in which every key keeps its homes. It returns prev if
-// prev already has that many. The result must be sent with [Encode], because [Patch], in this and
-// earlier releases, accepts more slots only for more nodes.
+// prev already has that many. The result must be sent with [Encode], because [Patch] accepts more
+// slots only for more nodes.
 func Divide(prev *core.Table, bits uint8) *core.Table {
 	if bits <= prev.SlotBits {
 		return prev

@@ -8,7 +8,7 @@ import (
 )
 
 // ETag returns the revision together with a digest of the tables and unhealthy nodes before and
-// after the change. Older balancers reject this form.
+// after the change.
 //
 // In a pool with moves, the digest omits the parts of the table that steps change. Steps occur
 // twice a second, so an operator could otherwise never cancel a drain in progress.

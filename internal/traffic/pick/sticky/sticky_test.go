@@ -40,7 +40,7 @@ func TestValueNamesItsNodeAndHashesToIt(t *testing.T) {
 			t.Errorf("Node(%s) = %x, %v; want %x, true", value, tag, ok, p.Nodes[ref].Tag)
 		}
 		if home := p.Table.Homes(nil, p.Table.Hash.Sum(value), nil)[0]; home != ref {
-			t.Errorf("cookie %s hashes to node %d, want %d so that earlier releases route it correctly", value, home, ref)
+			t.Errorf("cookie %s hashes to node %d, want %d", value, home, ref)
 		}
 		if age := Age(value, now+int64(time.Hour)); age != time.Hour {
 			t.Errorf("Age(%s) after an hour = %v, want 1h", value, age)
