@@ -93,7 +93,7 @@ func TestBadTokenFileErrorsSuggestAFix(t *testing.T) {
 		"blank":      {" \n\n", 0o600, "is empty; remove it"},
 		"short":      {"hunter2secret", 0o600, "could be guessed"},
 		"two":        {"0123456789abcdef 0123456789abcdef", 0o600, "a single word"},
-		"binary":     {"0123456789abcdef\x00\x01", 0o600, "plain characters"},
+		"binary":     {"0123456789abcdef\x00\x01", 0o600, "NUL byte"},
 		"long":       {strings.Repeat("x", maxToken+1), 0o600, "too many for a token"},
 	} {
 		path := filepath.Join(dir, name)

@@ -12,7 +12,7 @@ import (
 
 func TestKeyListIsReadAsPeopleSaveIt(t *testing.T) {
 	for _, text := range []string{
-		"acme\nGröße\n", "acme\r\nGröße", "acme\rGröße\r", "\ufeffacme\n\n  Größe\u00a0\t\nacme\n",
+		"acme\nGröße\n", "acme\r\nGröße", "\ufeffacme\n\n  Größe\u00a0\t\nacme\n",
 		"\xff\xfea\x00c\x00m\x00e\x00\r\x00\n\x00G\x00r\x00\xf6\x00\xdf\x00e\x00",
 	} {
 		if keys, err := parseKeyList([]byte(text)); err != nil || !slices.Equal(keys, []string{"acme", "Größe"}) {
@@ -22,6 +22,9 @@ func TestKeyListIsReadAsPeopleSaveIt(t *testing.T) {
 	for text, want := range map[string]string{
 		"\n \n":                      "no keys",
 		"acme\nGr\xf6\xdfe\n":        "line 2 is not UTF-8",
+		"acme\rGröße\r":              "line 1 of the file: a lone carriage return",
+		"a\x00\n\x00b\x00":           "without a byte order mark; save the file as UTF-8",
+		"```\nacme\n```\n":           "Markdown",
 		"acme\t3 GB\n":               "line 1 has a tab",
 		strings.Repeat("k", 5000):    "line 1 has 5000 bytes",
 		`{"repositories":["a","b"]}`: "JSON",

@@ -9,6 +9,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/format/htpasswd"
+	"roost/internal/format/textfile"
 	"roost/internal/traffic/route"
 )
 
@@ -105,6 +106,10 @@ func (d *decoder) usersFile(v value) string {
 		return name
 	}
 	users, mistakes := htpasswd.Parse(text)
+	if _, err := textfile.Decode(text); err != nil && len(users) == 0 {
+		d.fail(v, CodeFile, "", "%s cannot be used: %v", name, err)
+		return name
+	}
 	for _, m := range mistakes[:min(len(mistakes), maxUserWarnings)] {
 		d.warn(v, CodeFile, m.Fix, "%s:%d: %s; this user cannot log in", name, m.Line, m.What)
 	}

@@ -193,7 +193,6 @@ func TestJWTKeysAreReadInAnyEncoding(t *testing.T) {
 		"a BOM before a key":            {"verify", append([]byte("\ufeff"), pem...), jwt.SigningMethodES256, k},
 		"a key in UTF-16":               {"verify", utf16LE(string(pem)), jwt.SigningMethodES256, k},
 		"a key in DER":                  {"verify", der, jwt.SigningMethodES256, k},
-		"a key without BEGIN and END":   {"verify", []byte(base64.StdEncoding.EncodeToString(der)), jwt.SigningMethodES256, k},
 		"a BOM before a secret":         {"secret", []byte("\ufeff" + secret + "\n"), jwt.SigningMethodHS256, []byte(secret)},
 		"a secret in UTF-16":            {"secret", utf16LE(secret + "\r\n"), jwt.SigningMethodHS256, []byte(secret)},
 		"spaces after a secret":         {"secret", []byte(secret + " \n\n"), jwt.SigningMethodHS256, []byte(secret)},
@@ -240,8 +239,10 @@ func TestPublicKeyIsRejectedAsHMACSecret(t *testing.T) {
 	for want, file := range map[string][]byte{
 		"a PEM file": append([]byte("\ufeff"), pem...), "this is a PEM file": utf16LE(string(pem)),
 		"a public key": der, "this is a public key": []byte(base64.StdEncoding.EncodeToString(der)),
-		"a JWKS":                  jwks(t, map[string]any{"kty": "OKP", "crv": "Ed25519", "x": b64(make([]byte, 32))}),
-		"16 bytes; fewer than 32": utf16LE("0123456789abcdef"),
+		"a JWKS":                      jwks(t, map[string]any{"kty": "OKP", "crv": "Ed25519", "x": b64(make([]byte, 32))}),
+		"is a PEM file, not a secret": bytes.ReplaceAll(append([]byte("key: "), pem...), []byte("\n"), []byte(" ")),
+		"without a byte order mark":   utf16LE("0123456789abcdef")[2:],
+		"16 bytes; fewer than 32":     utf16LE("0123456789abcdef"),
 	} {
 		cfg, ds := parse("roost.yaml", []byte("routes: [ { key: { from: 'jwt:org', secret: file } } ]\npools: { fn: { nodes: [ 'a:1' ] } }"), systemWithKeys(t, map[string][]byte{"file": file}))
 		if cfg != nil || len(ds) != 1 || !strings.Contains(ds[0].Message, want) {

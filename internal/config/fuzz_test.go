@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"testing"
 	"time"
+
+	"roost/internal/format/textfile"
 )
 
 // FuzzParse checks that parse terminates on any text, and that every diagnostic points into the text.
@@ -34,7 +36,7 @@ func FuzzParse(f *testing.F) {
 		if (cfg == nil) != ds.Failed() {
 			t.Fatalf("parse returned a configuration: %t, and errors: %t; want exactly one of them", cfg != nil, ds.Failed())
 		}
-		checkPositions(t, normalizeText(text), ds)
+		checkPositions(t, textfile.Convert(text), ds)
 		var b bytes.Buffer
 		if err := ds.Text(&b); err != nil {
 			t.Fatal(err)

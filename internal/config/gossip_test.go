@@ -74,14 +74,12 @@ func TestGossipKeyChangeTriggersReload(t *testing.T) {
 	}
 }
 
-func TestGossipKeysAreReadInAnyEncoding(t *testing.T) {
+func TestGossipKeysAreReadInCommonForms(t *testing.T) {
 	one := gossipKey(1)
 	two := gossipKey(2)
 	for name, text := range map[string][]byte{
 		"a leading BOM":   []byte("\ufeff" + one + "\n" + two),
 		"UTF-16":          utf16LE(one + "\r\n" + two + "\r\n"),
-		"UTF-16 appended": append([]byte(one+"\n"), utf16LE(two + "\r\n")[2:]...),
-		"CR line ends":    []byte(one + "\r" + two + "\r"),
 		"on one line":     []byte(" " + one + ", " + two),
 		"quoted":          []byte("\"" + one + "\"\n'" + two + "'\n"),
 		"without padding": []byte(strings.TrimRight(one, "=") + " # lb1\n# of all: " + one + "\n" + two),
@@ -91,7 +89,13 @@ func TestGossipKeysAreReadInAnyEncoding(t *testing.T) {
 			t.Errorf("%s: GossipKeys returned %d keys and error %v, want both keys in order", name, len(keys), err)
 		}
 	}
-	for text, want := range map[string]string{"\n# none\n": "has no key", one + "\nhush-hush!": "no key in line 2", one + "\r\r" + one[:24]: "a key of 18 bytes in line 3"} {
+	for text, want := range map[string]string{
+		"\n# none\n":                          "has no key",
+		one + "\nhush-hush!":                  "no key in line 2",
+		one + "\r\n\r\n" + one[:24]:           "a key of 18 bytes in line 3",
+		one + " # old\r" + two:                "line 1 of the file: a lone carriage return",
+		one + "\n" + string(utf16LE(two)[2:]): "line 2 of the file: there is a NUL byte",
+	} {
 		if keys, err := GossipKeys([]byte(text)); err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "hush") {
 			t.Errorf("GossipKeys(%q) returned %d keys and error %v, want an error with %q that does not quote the input", text, len(keys), err, want)
 		}

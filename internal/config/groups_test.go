@@ -17,7 +17,7 @@ func TestGroupFilesAreReadInCommonFormats(t *testing.T) {
 	for _, text := range []string{
 		"007,acme\nm2,müller",
 		"\ufeffSerial Number;Group\r\n007;acme\r\n;\r\nm2;müller;;\r\n\x1a",
-		"sep=;\r007;acme\rm2;müller\r",
+		"sep=;\n007;acme\r\r\nm2;müller\r\r\n",
 		"# a, b; c\n\n,,\n 007 ,\tacme\u00a0\n007,acme\nm2, \"müller\" \n",
 		"\"device_id\",\"org\"\n\"007\",\"acme\"\n\"m2\",\"müller \"\n",
 		"007   acme\nm2\tmüller\n",
@@ -42,6 +42,8 @@ func TestGroupFileErrorsHaveLineNumbers(t *testing.T) {
 		"#\na,x\nb,x\na,y":                    `4: "a" is in group "y" here, and in "x" in line 2`,
 		"a,x\nb;x":                            `2: "b;x" has no group`,
 		"a,x\n,x":                             `2: group "x" has no client`,
+		"# meters\ra,x\rb,y\r":                "1: a lone carriage return",
+		"a\x00,\x00x\x00\n\x00":               "1: there is a NUL byte",
 		"a,x,y":                               "1: the line has more than two columns",
 		"a,x\nb,\"x":                          "2: a quote is not closed",
 		"a,\"x\"y":                            "1: text follows",

@@ -74,7 +74,7 @@ func (r *routeDraft) readKey(d *decoder, v value, pathOK bool) {
 		}, doc: "A regular expression that extracts a part of the value: its first group, or the whole match if it has no group. If it does not match, the key is missing."},
 		d.toggle("lower", "", &lower, "Convert the value to lower case, for applications in which `Team` and `team` are the same room. It applies after `regex`. Off by default."),
 		setting{name: "look_up", kind: "a file, a URL, or a block of settings", nested: true, read: func(v value) { lookup = d.readLookup(v) },
-			doc: "Maps a value from the client, such as a serial number, to its group, which is then the key. It applies last. See [Files of groups](../guide/keys.md#files-of-groups). A file may be UTF-8 or UTF-16, with up to 5 million lines and 512 MiB. Its columns are separated by tabs, semicolons, commas or spaces, and the header line is optional. Letter case and leading zeros matter."},
+			doc: "Maps a value from the client, such as a serial number, to its group, which is then the key. It applies last. See [Files of groups](../guide/keys.md#files-of-groups). A file may be UTF-8, or UTF-16 with a byte order mark, and have up to 5 million lines and 512 MiB. Its columns are separated by tabs, semicolons, commas or spaces, and the header line is optional. Letter case and leading zeros matter."},
 		setting{name: "token", kind: "header:NAME, cookie:NAME or query:NAME", read: func(v value) {
 			if text, ok := d.text(v); ok {
 				op, err := route.ParseToken(text)

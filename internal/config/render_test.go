@@ -20,7 +20,7 @@ render: { NGINX: { file: roost.conf } }`))
 	}
 }
 
-func TestTemplatesAreReadInAnyEncoding(t *testing.T) {
+func TestTemplatesAreReadByTheirByteOrderMark(t *testing.T) {
 	dir := t.TempDir()
 	for saved, want := range map[string]string{"\ufeffa\r\n": "a\n", "\xff\xfea\x00\r\x00\n\x00": "a\n", "\n{{end}}": ""} {
 		if err := os.WriteFile(filepath.Join(dir, "a.tmpl"), []byte(saved), 0o600); err != nil {

@@ -17,6 +17,8 @@ import (
 
 	"github.com/santhosh-tekuri/jsonschema/v6"
 	"go.yaml.in/yaml/v4"
+
+	"roost/internal/format/textfile"
 )
 
 // schemaCompiler returns a compiler that has the schema under the name schemaURL.
@@ -84,7 +86,7 @@ func jsonValue(n *yaml.Node) any {
 func yamlRoot(t testing.TB, text string) *yaml.Node {
 	t.Helper()
 	d := &decoder{}
-	root := d.load(normalizeText([]byte(text)))
+	root := d.load(textfile.Convert([]byte(text)))
 	if root == nil {
 		t.Fatalf("invalid YAML: %v\n%s", d.found, text)
 	}

@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"roost/internal/format/pki/pkitest"
+	"roost/internal/format/textfile"
 )
 
 var update = flag.Bool("update", false, "rewrite golden files and docs/reference/settings.md")
@@ -156,7 +157,7 @@ func TestBadFilesAreExplained(t *testing.T) {
 			if len(ds) == 0 {
 				t.Fatal("parse returned no diagnostics, want at least one")
 			}
-			checkPositions(t, normalizeText(text), ds)
+			checkPositions(t, textfile.Convert(text), ds)
 			var b bytes.Buffer
 			if err := ds.Text(&b); err != nil {
 				t.Fatal(err)
@@ -174,7 +175,7 @@ func TestBadFilesAreExplained(t *testing.T) {
 // checkPositions checks that the diagnostics are complete, point into the text, and are in file order.
 func checkPositions(t *testing.T, text []byte, ds Diagnostics) {
 	t.Helper()
-	lines := strings.Split(strings.TrimPrefix(string(text), "\ufeff"), "\n")
+	lines := strings.Split(string(text), "\n")
 	last := Diagnostic{}
 	for _, g := range ds {
 		if g.Code == "" || g.Message == "" || (g.Severity != Error && g.Severity != Warning) {

@@ -273,7 +273,7 @@ func TestLookalikeCharactersAreReportedWithPosition(t *testing.T) {
 	}
 }
 
-func TestEncodingsAndCodeFencesAreHandled(t *testing.T) {
+func TestFileIsReadByItsByteOrderMark(t *testing.T) {
 	w := testSystem(t)
 	clean := "# Gr\u00fc\u00dfe\npools:\n  fn:\n    nodes: [ 'a:1' ]\n"
 	want := outcome(t, clean, w)
@@ -283,15 +283,23 @@ func TestEncodingsAndCodeFencesAreHandled(t *testing.T) {
 		little = append(little, byte(u), byte(u>>8))
 		big = append(big, byte(u>>8), byte(u))
 	}
-	for name, text := range map[string]string{"crlf": crlf, "utf-8 with mark": "\ufeff" + crlf, "cr": strings.ReplaceAll(clean, "\n", "\r"),
-		"in a block of Markdown": "```yaml\r\n" + crlf + "```\r\n", "utf-16le": "\xff\xfe" + string(little), "utf-16be": "\xfe\xff" + string(big),
-		"utf-16le without mark": string(little), "utf-16be without mark": string(big)} {
+	for name, text := range map[string]string{"crlf": crlf, "utf-8 with mark": "\ufeff" + crlf, "utf-16le": "\xff\xfe" + string(little), "utf-16be": "\xfe\xff" + string(big)} {
 		if got := outcome(t, text, w); got != want || !strings.Contains(got, "a:1") {
 			t.Errorf("encoding %s gives\n%s\nwant\n%s", name, got, want)
 		}
 	}
-	if got := outcome(t, "\xff\xfe"+string(little)+"x", w); !strings.Contains(got, "the file is UTF-16") {
-		t.Errorf("UTF-16 with an odd length gives %q, want an error with \"the file is UTF-16\"", got)
+	for text, want := range map[string]string{
+		string(little):                        "1:2: save the file as UTF-8",
+		string(big):                           "1:1: save the file as UTF-8",
+		"\xff\xfe" + string(little) + "x":     "5:1: save the file as UTF-8",
+		clean + "\x00":                        "5:1: save the file as UTF-8",
+		strings.ReplaceAll(clean, "\n", "\r"): "1:8: use line feeds",
+		"```yaml\n" + clean + "```\n":         "1:1: remove the lines that begin with ```",
+	} {
+		_, ds := parse("roost.yaml", []byte(text), w)
+		if len(ds) != 1 || ds[0].Code != CodeEncoding || fmt.Sprintf("%d:%d: %s", ds[0].Line, ds[0].Col, ds[0].Fix) != want {
+			t.Errorf("%q: diagnostics %+v, want one encoding error with the place and fix %q", text, ds, want)
+		}
 	}
 }
 

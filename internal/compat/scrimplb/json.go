@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"roost/internal/config"
-	"roost/internal/format/pki"
+	"roost/internal/format/textfile"
 )
 
 // maxFile is the maximum size of a JSON file. Typical files have a few hundred bytes.
@@ -55,8 +55,12 @@ func (r *report) err() error {
 }
 
 // document parses a file's top-level object.
-func (r *report) document(text []byte) *object {
-	text = pki.Text(text)
+func (r *report) document(file []byte) *object {
+	text, err := textfile.Decode(file)
+	if e, ok := errors.AsType[*textfile.Error](err); ok {
+		r.fail(fmt.Sprint("line ", e.Line), "%s; %s", e.Cause, e.Fix)
+		return &object{report: &report{}}
+	}
 	var syntax *json.SyntaxError
 	if errors.As(json.Unmarshal(text, new(json.RawMessage)), &syntax) {
 		r.fail(fmt.Sprint("line ", 1+bytes.Count(text[:max(syntax.Offset-1, 0)], []byte("\n"))), "invalid JSON: %v", syntax)

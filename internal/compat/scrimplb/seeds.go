@@ -16,7 +16,7 @@ import (
 
 	"roost/internal/cluster/bucket"
 	"roost/internal/core"
-	"roost/internal/format/pki"
+	"roost/internal/format/textfile"
 )
 
 const (
@@ -164,7 +164,7 @@ type seed struct {
 
 func parseSeeds(text []byte) ([]seed, error) {
 	var o seedObject
-	if err := json.Unmarshal(pki.Text(text), &o); err != nil && len(text) > 0 {
+	if err := json.Unmarshal(textfile.Convert(text), &o); err != nil && len(text) > 0 {
 		return o.Seeds, fmt.Errorf("the object has no list of seeds: %w", err)
 	}
 	return o.Seeds, nil

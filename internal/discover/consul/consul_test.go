@@ -189,7 +189,7 @@ func TestConsulEnvironmentVariablesAreUsed(t *testing.T) {
 		{map[string]string{"CONSUL_HTTP_ADDR": "consul.internal:8501", "CONSUL_HTTP_SSL": "true", "CONSUL_HTTP_TOKEN_FILE": file}, "https://consul.internal:8501", "", "from a file", ""},
 		{map[string]string{"CONSUL_HTTP_ADDR": "unix:///run/consul.sock", "CONSUL_HTTP_TOKEN": "t"}, "http://consul", "/run/consul.sock", "t", ""},
 		{map[string]string{"CONSUL_HTTP_ADDR": "ftp://a"}, "", "", "", "begins with ftp://"},
-		{map[string]string{"CONSUL_CACERT": file}, "http://127.0.0.1:8500", "", "", "has no certificate"},
+		{map[string]string{"CONSUL_CACERT": file}, "http://127.0.0.1:8500", "", "", "neither PEM"},
 	} {
 		s := New(core.NodeSource{}, NewLimits())
 		s.env = func(name string) string { return test.env[name] }

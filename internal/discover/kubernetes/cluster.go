@@ -3,7 +3,6 @@ package kubernetes
 import (
 	"cmp"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/base64"
 	"errors"
 	"fmt"
@@ -19,6 +18,7 @@ import (
 
 	"roost/internal/discover/rest"
 	"roost/internal/format/pki"
+	"roost/internal/format/textfile"
 )
 
 // cluster returns the API server and the default namespace. It uses the pod's service account,
@@ -166,7 +166,7 @@ func (s *Source) kubeconfig() (server rest.Server, namespace string, err error) 
 			found, failed = os.ReadFile(name)
 		}
 		err = cmp.Or(err, failed)
-		return pki.Text(found)
+		return found
 	}
 	ca := read(at.CA, at.CAData)
 	cert := read(account.Cert, account.CertData)
@@ -175,17 +175,22 @@ func (s *Source) kubeconfig() (server rest.Server, namespace string, err error) 
 	if err != nil {
 		return server, "", fmt.Errorf("read a file referenced by %s: %w", file, err)
 	}
-	s.authority = ca
+	if token, err = textfile.Decode(token); err != nil {
+		return server, "", fmt.Errorf("read the tokenFile in %s: %w", file, err)
+	}
+	s.authority = textfile.Convert(ca)
 	if len(ca) > 0 {
-		server.TLS.RootCAs = x509.NewCertPool()
-		if !server.TLS.RootCAs.AppendCertsFromPEM(ca) {
-			return server, "", fmt.Errorf("the certificate-authority in %s is not a valid certificate", file)
+		if server.TLS.RootCAs, err = pki.CertPool(ca); err != nil {
+			return server, "", fmt.Errorf("read the certificate-authority in %s: %w", file, err)
 		}
 	}
 	if len(cert) > 0 {
-		pair, err := tls.X509KeyPair(cert, key)
-		if err != nil {
-			return server, "", fmt.Errorf("read the client-certificate in %s: %w", file, err)
+		pair, certErr, keyErr := pki.KeyPair(cert, key)
+		if certErr != nil {
+			return server, "", fmt.Errorf("read the client-certificate in %s: %w", file, certErr)
+		}
+		if keyErr != nil {
+			return server, "", fmt.Errorf("read the client-key in %s: %w", file, keyErr)
 		}
 		pki.SetClientCertificate(server.TLS, pair)
 	}

@@ -9,10 +9,14 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"roost/internal/format/pki/pkitest"
 	"roost/internal/testkit/clocktest"
 )
 
@@ -128,4 +132,26 @@ func TestSilentStreamEndsAtItsLimit(t *testing.T) {
 			t.Errorf("Stream opened %d times, with %d events and error %v after %v; want 1, 1 and nil after 1s", opened, events, err, took)
 		}
 	})
+}
+
+func TestTLSFilesReportsDamagedBlocks(t *testing.T) {
+	ca := pkitest.New(t, "ca")
+	leaf := ca.Issue(t, nil, "a.example")
+	write := func(parts ...[]byte) string {
+		name := filepath.Join(t.TempDir(), "file.pem")
+		if err := os.WriteFile(name, slices.Concat(parts...), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return name
+	}
+	good := write(leaf.PEM, leaf.KeyPEM)
+	damaged := write(leaf.PEM, leaf.KeyPEM, ca.PEM[:100])
+	if _, err := TLSFiles(write(ca.PEM), good, good); err != nil {
+		t.Errorf("TLSFiles with intact files: %v", err)
+	}
+	for _, files := range [][3]string{{damaged, good, good}, {"", damaged, good}, {"", good, damaged}} {
+		if _, err := TLSFiles(files[0], files[1], files[2]); err == nil || !strings.Contains(err.Error(), damaged+": line ") {
+			t.Errorf("TLSFiles(%q) = %v, want an error with the damaged file and a line", files, err)
+		}
+	}
 }

@@ -29,7 +29,6 @@ func TestParseAcceptsCommonEncodingsAndLayouts(t *testing.T) {
 		"no final newline":  strings.TrimSpace(clean),
 		"BOM":               "\ufeff" + clean,
 		"CRLF":              strings.ReplaceAll(clean, "\n", "\r\n"),
-		"CR":                strings.ReplaceAll(clean, "\n", "\r"),
 		"UTF-16":            asUTF16(strings.ReplaceAll(clean, "\n", "\r\n")),
 		"htpasswd -n":       strings.ReplaceAll(clean, "\n", "\n\n"),
 		"comment lines":     "# staff\n  # bob:" + hash + "\n" + clean,
@@ -57,8 +56,10 @@ func TestParseReportsInvalidLinesAndKeepsTheOthers(t *testing.T) {
 		"bob:" + strings.ReplaceAll(hash, "$", "$$"):      "doubled",
 		"bob:" + strings.Replace(hash, "$04$", "$18$", 1): "cost 18",
 		"bob:" + strings.Replace(hash, "$2y$", "$2x$", 1): "unknown hash",
-		"b\xf6b:" + hash: "UTF-8",
-		"b\x01b:" + hash: "control",
+		"b\xf6b:" + hash:                            "UTF-8",
+		"# old\rbob:" + hash:                        "carriage return",
+		asUTF16("bob:" + hash)[2:]:                  "NUL byte",
+		"b\x01b:" + hash:                            "control",
 		strings.Repeat("b", MaxName+1) + ":" + hash: "255 bytes",
 	} {
 		users, mistakes := Parse([]byte(clean + line))

@@ -34,39 +34,62 @@ func edit(file []byte, old, new string) []byte {
 	return bytes.ReplaceAll(file, []byte(old), []byte(new))
 }
 
-// encodings returns the ways in which editors and other programs may alter a PEM file, by name.
+// encodings returns the accepted forms of a PEM file, by name.
 func encodings() map[string]func(file []byte) []byte {
 	return map[string]func(file []byte) []byte{
-		"unchanged":                 func(f []byte) []byte { return f },
-		"leading BOM":               func(f []byte) []byte { return join([]byte("\ufeff"), f) },
-		"UTF-16, little endian":     func(f []byte) []byte { return asUTF16(f, binary.LittleEndian) },
-		"UTF-16, big endian":        func(f []byte) []byte { return asUTF16(f, binary.BigEndian) },
-		"UTF-16 without a BOM":      func(f []byte) []byte { return asUTF16(f, binary.LittleEndian)[2:] },
-		"CRLF":                      func(f []byte) []byte { return edit(f, "\n", "\r\n") },
-		"CR":                        func(f []byte) []byte { return edit(f, "\n", "\r") },
-		"indented":                  func(f []byte) []byte { return join([]byte("    "), edit(f, "\n", "\n    ")) },
-		"trailing blanks":           func(f []byte) []byte { return edit(f, "\n", " \t\n") },
-		"empty lines":               func(f []byte) []byte { return edit(f, "\n", "\n\n") },
-		"on one line":               func(f []byte) []byte { return edit(f, "\n", " ") },
-		"JSON string":               func(f []byte) []byte { return join([]byte(`"`), edit(f, "\n", `\n`), []byte(`"`)) },
-		"no final newline":          func(f []byte) []byte { return bytes.TrimSpace(f) },
-		"no newline between blocks": func(f []byte) []byte { return edit(f, "-----\n-----", "----------") },
-		"BOM between blocks":        func(f []byte) []byte { return edit(f, "-----\n-----", "-----\n\ufeff-----") },
+		"unchanged":             func(f []byte) []byte { return f },
+		"leading BOM":           func(f []byte) []byte { return join([]byte("\ufeff"), f) },
+		"UTF-16, little endian": func(f []byte) []byte { return asUTF16(f, binary.LittleEndian) },
+		"UTF-16, big endian":    func(f []byte) []byte { return asUTF16(f, binary.BigEndian) },
+		"CRLF":                  func(f []byte) []byte { return edit(f, "\n", "\r\n") },
+		"trailing blanks":       func(f []byte) []byte { return edit(f, "\n", " \t\n") },
+		"empty lines":           func(f []byte) []byte { return edit(f, "\n", "\n\n") },
+		"no final newline":      func(f []byte) []byte { return bytes.TrimSpace(f) },
 		"attributes of PKCS #12": func(f []byte) []byte {
-			return join([]byte("Bag Attributes\n    friendlyName: Zoë\nKey Attributes: <No Attributes>\n"), f)
+			return join([]byte("Bag Attributes\n    friendlyName: Zo\xeb\nKey Attributes: <No Attributes>\n"), f)
 		},
 		"a comment": func(f []byte) []byte { return join([]byte("# -----BEGIN CERTIFICATE-----\n# begin - end\n"), f) },
-		"lower-case markers": func(f []byte) []byte {
-			for _, word := range []string{"BEGIN CERTIFICATE", "END CERTIFICATE", "BEGIN PRIVATE KEY", "END PRIVATE KEY"} {
-				f = edit(f, word, strings.ToLower(word))
+		"prose":     func(f []byte) []byte { return join(f, []byte("--- end of the chain ---\n")) },
+	}
+}
+
+type damage struct {
+	apply func(file []byte) []byte
+	want  string // in the error
+}
+
+// damages returns the rejected forms of a PEM file with one certificate, by name.
+func damages() map[string]damage {
+	const malformed = "is malformed; put -----BEGIN"
+	replace := func(old, new string) func([]byte) []byte {
+		return func(f []byte) []byte { return edit(f, old, new) }
+	}
+	return map[string]damage{
+		"UTF-16 without a BOM":     {func(f []byte) []byte { return asUTF16(f, binary.LittleEndian)[2:] }, "without a byte order mark; save the file as UTF-8"},
+		"CR":                       {replace("\n", "\r"), "carriage return is an ambiguous line ending; use line feeds"},
+		"indented":                 {func(f []byte) []byte { return join([]byte("    "), edit(f, "\n", "\n    ")) }, malformed},
+		"on one line":              {func(f []byte) []byte { return append(edit(f, "\n", " "), '\n') }, malformed},
+		"JSON string":              {func(f []byte) []byte { return fmt.Appendf(nil, "%q\n", f) }, malformed},
+		"lower-case markers":       {bytes.ToLower, malformed},
+		"dashes for hyphens":       {replace("-----", "—–"), malformed},
+		"Windows-1252 dashes":      {replace("-----", "\x97\x96-"), malformed},
+		"first hyphen missing":     {func(f []byte) []byte { return f[1:] }, malformed},
+		"different labels":         {replace("END CERTIFICATE", "END X509 CRL"), "damaged or cut off; copy it again"},
+		"joined without a newline": {func(f []byte) []byte { return join(bytes.TrimSpace(f), f) }, "add a line break before -----BEGIN"},
+	}
+}
+
+func TestDamagedBlockIsReportedWhereverItStands(t *testing.T) {
+	good := pkitest.New(t, "good").PEM
+	other := pkitest.New(t, "other").PEM
+	for name, d := range damages() {
+		bad := d.apply(other)
+		for place, file := range map[string][]byte{"alone": bad, "first": join(bad, good), "last": join(good, bad), "between": join(good, bad, good)} {
+			blocks, err := pki.Blocks(file)
+			if err == nil || !strings.Contains(err.Error(), d.want) || !strings.HasPrefix(err.Error(), "line ") {
+				t.Errorf("%s, %s: Blocks returned %d blocks and the error %v, want a line number and %q", name, place, len(blocks), err, d.want)
 			}
-			return f
-		},
-		"dashes for hyphens":       func(f []byte) []byte { return edit(f, "-----", "—–") },
-		"Windows-1252 dashes":      func(f []byte) []byte { return edit(f, "-----", "\x97\x96-") },
-		"dashes in UTF-16":         func(f []byte) []byte { return asUTF16(edit(f, "-----", "—–"), binary.BigEndian) },
-		"first hyphen missing":     func(f []byte) []byte { return f[1:] },
-		"base64 of the whole file": func(f []byte) []byte { return []byte(base64.StdEncoding.EncodeToString(f)) },
+		}
 	}
 }
 
@@ -83,7 +106,7 @@ func der(t testing.TB, file []byte) (all [][]byte) {
 	}
 }
 
-func TestKeyPairIsReadInAnyEncoding(t *testing.T) {
+func TestKeyPairIsReadInCommonForms(t *testing.T) {
 	root := pkitest.New(t, "root")
 	leaf := root.Issue(t, nil, "a.example")
 	key, err := x509.ParsePKCS8PrivateKey(der(t, leaf.KeyPEM)[0])
@@ -98,15 +121,12 @@ func TestKeyPairIsReadInAnyEncoding(t *testing.T) {
 	certs := encodings()
 	keys := encodings()
 	for name, form := range map[string][]byte{
-		"DER":                      join(leaf.Cert.Raw, root.Cert.Raw),
-		"DER after PEM":            join(leaf.PEM, root.Cert.Raw),
-		"PEM after DER":            join(leaf.Cert.Raw, root.PEM),
-		"UTF-16 appended to ASCII": join(leaf.PEM, asUTF16(root.PEM, binary.LittleEndian)[2:]),
-		"issuer first":             join(root.PEM, leaf.PEM),
-		"duplicate leaf":           join(leaf.PEM, leaf.PEM, root.PEM),
-		"with the key before it":   join(leaf.KeyPEM, root.PEM, leaf.PEM),
-		"old labels":               join(block("X509 CERTIFICATE", leaf.Cert.Raw), block("TRUSTED CERTIFICATE", root.Cert.Raw)),
-		"with DH parameters":       join(block("DH PARAMETERS", []byte{0x30, 0}), leaf.PEM, root.PEM),
+		"DER":                    join(leaf.Cert.Raw, root.Cert.Raw),
+		"issuer first":           join(root.PEM, leaf.PEM),
+		"duplicate leaf":         join(leaf.PEM, leaf.PEM, root.PEM),
+		"with the key before it": join(leaf.KeyPEM, root.PEM, leaf.PEM),
+		"old labels":             join(block("X509 CERTIFICATE", leaf.Cert.Raw), block("TRUSTED CERTIFICATE", root.Cert.Raw)),
+		"with DH parameters":     join(block("DH PARAMETERS", []byte{0x30, 0}), leaf.PEM, root.PEM),
 	} {
 		certs[name] = func([]byte) []byte { return form }
 	}
@@ -155,7 +175,7 @@ func TestCAKeyIsNotMistakenForServerKey(t *testing.T) {
 	}
 }
 
-func TestCAsAreReadInAnyEncoding(t *testing.T) {
+func TestCAsAreReadInCommonForms(t *testing.T) {
 	a, b := pkitest.New(t, "a"), pkitest.New(t, "b")
 	for name, way := range encodings() {
 		all, err := pki.Certificates(way(join(a.PEM, b.PEM)))
@@ -180,22 +200,29 @@ func TestUnreadableBlocksAreReportedWithLine(t *testing.T) {
 		line int // 0 if the error has no line number
 		want string
 	}{
-		"cut off":               {join(leaf.PEM, root.PEM[:len(root.PEM)-40]), second, "has no END: the file was cut off"},
-		"cut off at its marker": {join(leaf.PEM, text("-----BEGIN CERTIFICATE-----")), second, "has no END"},
-		"cut off in the middle": {join(leaf.PEM[:100], text("\n"), root.PEM), 1, "has no END before the next one begins in line 4"},
-		"no BEGIN line":         {join(root.PEM[100:], leaf.PEM), lines(root.PEM[100:]), "END CERTIFICATE has no BEGIN"},
-		"invalid character":     {broken, second + 1, "is damaged"},
-		"characters missing":    {short, second, "the certificate is damaged"},
-		"a bad label":           {join(leaf.PEM, pem.EncodeToMemory(&pem.Block{Type: "PKCS7", Bytes: []byte{0x30, 0}})), second, "openssl pkcs7 -print_certs"},
-		"a key":                 {leaf.KeyPEM, 0, "no certificate, but a private key"},
-		"a request":             {pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: []byte{0x30, 0}}), 0, "a certificate request"},
-		"empty":                 {nil, 0, "it is empty"},
-		"blank":                 {text("\ufeff \r\n"), 0, "it is empty"},
-		"zeros":                 {make([]byte, 100), 0, "it is empty"},
-		"text":                  {text("hello"), 0, "neither PEM"},
-		"half of DER":           {leaf.Cert.Raw[:200], 0, "binary (DER), and damaged or cut off"},
-		"a keystore":            {text("\xfe\xed\xfe\xed\x00\x00\x00\x02"), 0, "Java keystore"},
-		"PKCS #12":              {must(asn1.Marshal(struct{ V, S any }{3, asn1.RawValue{Tag: 16, IsCompound: true}})), 0, "openssl pkcs12 -nodes"},
+		"cut off":                   {join(leaf.PEM, root.PEM[:len(root.PEM)-40]), second, "damaged or cut off"},
+		"cut off at its marker":     {join(leaf.PEM, text("-----BEGIN CERTIFICATE-----")), second, "damaged or cut off"},
+		"cut off in the middle":     {join(leaf.PEM[:100], text("\n"), root.PEM), 1, "damaged or cut off"},
+		"no BEGIN line":             {join(root.PEM[100:], leaf.PEM), lines(root.PEM[100:]), "with its BEGIN and END lines"},
+		"invalid character":         {broken, second, "is damaged"},
+		"characters missing":        {short, second, "the certificate is damaged"},
+		"a bad label":               {join(leaf.PEM, pem.EncodeToMemory(&pem.Block{Type: "PKCS7", Bytes: []byte{0x30, 0}})), second, "openssl pkcs7 -print_certs"},
+		"a key":                     {leaf.KeyPEM, 0, "no certificate, but a private key"},
+		"a request":                 {pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE REQUEST", Bytes: []byte{0x30, 0}}), 0, "a certificate request"},
+		"empty":                     {nil, 0, "it is empty"},
+		"blank":                     {text("\ufeff \r\n"), 0, "it is empty"},
+		"zeros":                     {make([]byte, 100), 1, "NUL byte"},
+		"no newline before the key": {join(bytes.TrimSpace(leaf.PEM), leaf.KeyPEM), second - 1, "without a final newline"},
+		"BOM between blocks":        {join(leaf.PEM, text("\ufeff"), root.PEM), second, "byte order mark in the middle"},
+		"UTF-8 after UTF-16":        {join(asUTF16(leaf.PEM, binary.LittleEndian), root.PEM, bytes.Repeat(text("\n"), len(root.PEM)%2)), 0, "continues as UTF-8"},
+		"DER after PEM":             {join(leaf.PEM, root.Cert.Raw), 0, "binary data"},
+		"PEM after DER":             {join(leaf.Cert.Raw, root.PEM), 0, "mixes DER and PEM"},
+		"base64 of PEM":             {text(base64.StdEncoding.EncodeToString(leaf.PEM)), 0, "base64 -d"},
+		"base64 of DER":             {text(base64.StdEncoding.EncodeToString(leaf.Cert.Raw)), 0, "base64 -d"},
+		"text":                      {text("hello"), 0, "neither PEM"},
+		"half of DER":               {leaf.Cert.Raw[:200], 0, "binary (DER), and damaged or cut off"},
+		"a keystore":                {text("\xfe\xed\xfe\xed\x00\x00\x00\x02"), 0, "Java keystore"},
+		"PKCS #12":                  {must(asn1.Marshal(struct{ V, S any }{3, asn1.RawValue{Tag: 16, IsCompound: true}})), 0, "openssl pkcs12 -nodes"},
 	} {
 		_, err, _ := pki.KeyPair(x.file, leaf.KeyPEM)
 		if err == nil || !strings.Contains(err.Error(), x.want) {
@@ -261,11 +288,14 @@ func FuzzBlocks(f *testing.F) {
 	for _, way := range encodings() {
 		f.Add(way(join(leaf.PEM, leaf.KeyPEM)))
 	}
-	f.Add(join(leaf.Cert.Raw, root.PEM, root.Cert.Raw))
+	for _, d := range damages() {
+		f.Add(join(leaf.PEM, d.apply(root.PEM)))
+	}
+	f.Add(join(leaf.Cert.Raw, root.Cert.Raw))
 	f.Add([]byte("-----BEGIN RSA PRIVATE KEY-----\nProc-Type: 4,ENCRYPTED\n\nMAA=\n-----END RSA PRIVATE KEY-----"))
 	f.Fuzz(func(t *testing.T, file []byte) {
 		blocks, err := pki.Blocks(file)
-		if err != nil {
+		if err != nil || blocks[0].Line == 0 { // DER may contain any text
 			return
 		}
 		begins := 0
@@ -274,8 +304,8 @@ func FuzzBlocks(f *testing.F) {
 				begins++
 			}
 		}
-		if len(blocks) < begins || len(blocks) == 0 {
-			t.Errorf("Blocks returned %d blocks, want at least %d", len(blocks), max(begins, 1))
+		if len(blocks) < begins {
+			t.Errorf("Blocks returned %d blocks, want at least %d", len(blocks), begins)
 		}
 		if !bytes.Contains(file, []byte("\n#")) && !bytes.HasPrefix(file, []byte("#")) {
 			for _, want := range der(t, file) {

@@ -31,10 +31,11 @@ func TestStapleMustMatchCertificateAndBeCurrent(t *testing.T) {
 	if err != nil || !s.From.Equal(from) || !s.Until.Equal(until) {
 		t.Fatalf("ParseStaple = %+v, %v; want a staple valid from %v until %v", s, err, from, until)
 	}
-	for _, file := range [][]byte{pem.EncodeToMemory(&pem.Block{Type: "OCSP RESPONSE", Bytes: good}), []byte(base64.StdEncoding.EncodeToString(good) + "\r\n")} {
-		if s, err := pki.ParseStaple(file, leaf.Cert); err != nil || !bytes.Equal(s.DER, good) {
-			t.Errorf("ParseStaple(%.30q) did not return the original DER; error: %v", file, err)
-		}
+	if s, err := pki.ParseStaple(pem.EncodeToMemory(&pem.Block{Type: "OCSP RESPONSE", Bytes: good}), leaf.Cert); err != nil || !bytes.Equal(s.DER, good) {
+		t.Errorf("ParseStaple of PEM did not return the original DER; error: %v", err)
+	}
+	if _, err := pki.ParseStaple([]byte(base64.StdEncoding.EncodeToString(good)), leaf.Cert); err == nil || !strings.Contains(err.Error(), "base64 -d") {
+		t.Errorf("ParseStaple of base64 = %v, want an error that suggests base64 -d", err)
 	}
 	for at, want := range map[time.Time]string{from.Add(-time.Second): "not valid before 2026-11-01", from: "", until: "", until.Add(time.Second): "expired on 2026-11-08"} {
 		if err := s.Stale(at); (err == nil && want != "") || (err != nil && (want == "" || !strings.Contains(err.Error(), want))) {

@@ -12,6 +12,8 @@ import (
 	"fmt"
 	"math/big"
 	"time"
+
+	"roost/internal/format/textfile"
 )
 
 // MaxStaple is the maximum size of an OCSP response, which is sent in every handshake. One that
@@ -69,12 +71,12 @@ type (
 	}
 )
 
-// ParseStaple parses an OCSP response, in DER or base64, and finds the status of leaf in it. It
+// ParseStaple parses an OCSP response, in DER or PEM, and finds the status of leaf in it. It
 // returns an error if the response cannot be stapled. It does not check the validity period; see
 // [Staple.Stale].
 func ParseStaple(file []byte, leaf *x509.Certificate) (Staple, error) {
 	der := file
-	if len(file) <= 2*MaxStaple && isText(Text(file)) {
+	if len(file) <= 2*MaxStaple && isText(textfile.Convert(file)) {
 		blocks, err := Blocks(file)
 		switch {
 		case err != nil:

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/format/pki"
+	"roost/internal/format/textfile"
 )
 
 const (
@@ -73,7 +73,7 @@ func (r Ring) Valid() bool {
 // Decode parses a cluster's object. Empty input yields an empty Object. After an error the object
 // must not be overwritten.
 func Decode(body []byte, cluster string) (Object, error) {
-	if body = bytes.TrimSpace(pki.Text(body)); len(body) == 0 {
+	if body = bytes.TrimSpace(textfile.Convert(body)); len(body) == 0 {
 		return Object{Format: format, Cluster: cluster}, nil
 	}
 	var o Object

@@ -12,7 +12,7 @@ import (
 
 func TestListParsingAcceptsCommonFormats(t *testing.T) {
 	const clean = "10.0.0.1\nlb2:7\n[fd00::3]:7946\n"
-	for _, text := range []string{clean, "\ufeff# ours\r\n10.0.0.1 # é\r\n\r\nLB2:7\rFD00::3", "::ffff:10.0.0.1\t10.0.0.1, lb2:07; [fd00::3]",
+	for _, text := range []string{clean, "\ufeff# ours\r\n10.0.0.1 # é\r\n\r\nLB2:7\r\nFD00::3", "::ffff:10.0.0.1\t10.0.0.1, lb2:07; [fd00::3]",
 		`["10.0.0.1","lb2:7","fd00::3"]`, "[\n \"10.0.0.1\",\n \"lb2:7\",\n \"fd00::3\"\n]",
 		"\xff\xfe" + strings.Join(strings.Split(clean, ""), "\x00") + "\x00"} {
 		if got, notes := Parse([]byte(text)); strings.Join(got, " ") != "10.0.0.1:7946 lb2:7 [fd00::3]:7946" || notes != nil {
@@ -23,6 +23,14 @@ func TestListParsingAcceptsCommonFormats(t *testing.T) {
 		got, notes := Parse([]byte("one\n" + wrong + "\ntwo"))
 		if len(got) != 2 || len(notes) != 1 || !strings.HasPrefix(notes[0], "line 2 ") {
 			t.Errorf("Parse with %q in line 2 = %q, %q; want 2 addresses and a note on line 2", wrong, got, notes)
+		}
+	}
+}
+
+func TestListInAnotherEncodingIsLeftOutWithItsCause(t *testing.T) {
+	for text, want := range map[string]string{"# ours\rlb1\rlb2\r": "use line feeds", "l\x00b\x001\x00": "save the file as UTF-8"} {
+		if got, notes := Parse([]byte(text)); got != nil || len(notes) != 1 || !strings.Contains(notes[0], want) {
+			t.Errorf("Parse(%q) = %q, %q; want only a note with %q", text, got, notes, want)
 		}
 	}
 }

@@ -3,13 +3,15 @@
 package seedlist
 
 import (
+	"bytes"
+	"errors"
 	"fmt"
 	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
 
-	"roost/internal/format/pki"
+	"roost/internal/format/textfile"
 )
 
 const (
@@ -25,11 +27,10 @@ const (
 // written as a JSON array. # starts a comment. A line with any other content is skipped. The notes
 // give its number but not its text, because a file named by mistake may contain secrets.
 func Parse(file []byte) (addresses, notes []string) {
-	text := strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(string(pki.Text(file)))
-	for i, line := range strings.Split(text, "\n") {
-		found, ok := parseLine(line)
-		if !ok && len(notes) < maxNotes {
-			notes = append(notes, fmt.Sprintf("line %d is left out: expected host or host:port", i+1))
+	for i, line := range bytes.Split(textfile.Convert(file), []byte("\n")) {
+		found, problem := parseLine(line)
+		if problem != "" && len(notes) < maxNotes {
+			notes = append(notes, fmt.Sprintf("line %d is left out: %s", i+1, problem))
 		}
 		for _, a := range found {
 			if len(addresses) < MaxSeeds && !slices.Contains(addresses, a) {
@@ -40,19 +41,23 @@ func Parse(file []byte) (addresses, notes []string) {
 	return addresses, notes
 }
 
-func parseLine(line string) (addresses []string, ok bool) {
-	line, _, _ = strings.Cut(line, "#")
-	for word := range strings.FieldsFuncSeq(line, func(r rune) bool { return strings.ContainsRune(" \t\u00a0,;\"'", r) }) {
+func parseLine(raw []byte) (addresses []string, problem string) {
+	text, err := textfile.Decode(raw)
+	if e, ok := errors.AsType[*textfile.Error](err); ok {
+		return nil, e.Cause + "; " + e.Fix
+	}
+	line, _, _ := strings.Cut(string(text), "#")
+	for word := range strings.FieldsFuncSeq(line, func(r rune) bool { return strings.ContainsRune(" \t\r\u00a0,;\"'", r) }) {
 		if strings.Trim(word, "[]") == "" {
 			continue
 		}
 		a, ok := parseAddress(word)
 		if !ok {
-			return nil, false
+			return nil, "expected host or host:port"
 		}
 		addresses = append(addresses, a)
 	}
-	return addresses, true
+	return addresses, ""
 }
 
 func parseAddress(word string) (string, bool) {
