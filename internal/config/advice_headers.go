@@ -54,7 +54,6 @@ func headerValueAdvice(name string, v value) advice {
 	isSwitch := isOneOf(name, "x-dns-prefetch-control", "x-forwarded-ssl", "front-end-https", "access-control-allow-credentials")
 	// Browsers ignore these headers if their value is in quotes.
 	strict := isOneOf(name, "x-frame-options", "x-content-type-options", "referrer-policy", "strict-transport-security", "content-security-policy")
-	_, _, isDuration := parseDuration(text)
 	switch {
 	case identifies && (isOff(text) || isOneOf(text, "none", "-", "remove", "delete", "unset", "hide")):
 		return advice{fmt.Sprintf("the header is sent with the value %q", text), fmt.Sprintf(`write %s: "" to remove it`, name)}
@@ -66,7 +65,7 @@ func headerValueAdvice(name string, v value) advice {
 		return advice{"the inner quotes are sent as a part of the value", "remove them"}
 	case strict && !isOneOf(name, "strict-transport-security", "content-security-policy"):
 		return semicolonAdvice(text)
-	case isOneOf(name, "expires") && ((isDuration && text != "0") || isOneOf(text, "max", "1y")):
+	case isOneOf(name, "expires") && (numbersWithUnits.MatchString(text) || isOneOf(text, "max")):
 		return advice{"Expires takes a date, and caches treat other values as expired", "write Cache-Control: max-age=SECONDS"}
 	}
 	return advice{}

@@ -101,7 +101,7 @@ func (d *decoder) readLimit(v value, limit *core.Rate) {
 	case !countOK:
 		d.fail(v, CodeValue, cmp.Or(countFix, rateExamples), "%s is not a rate: %s is not a whole number", quoted(text), quoted(number))
 	case !perOK:
-		d.fail(v, CodeValue, rateExamples, "%s is not a rate: the period must be in s, min, h or day", quoted(text))
+		d.fail(v, CodeValue, rateExamples, "%s is not a rate: the period must be s, min, h, day or a duration such as 15m", quoted(text))
 	case count == 0:
 		d.fail(v, CodeRange, "write off for no limit, or respond: 429 to refuse all requests", "a rate of 0 would refuse everything")
 	case count < 0 || count > maxRateCount:
@@ -130,8 +130,15 @@ func splitRate(text string) (number, period string, ok bool) {
 		number, period, ok = strings.Cut(lower, " per ")
 	}
 	period = strings.Trim(text[len(text)-len(period):], spaces) // in its own case, because M is ambiguous
-	if period != "" && strings.Contains(letters, period[:1]) {
-		period = "1" + period
+	switch {
+	case period == "m" || isOneOf(period, "min", "minute"):
+		period = "1m"
+	case isOneOf(period, "s", "sec", "second"):
+		period = "1s"
+	case isOneOf(period, "h", "hour"):
+		period = "1h"
+	case isOneOf(period, "d", "day"):
+		period = "24h"
 	}
 	number = strings.Trim(number, spaces)
 	bare := strings.TrimRight(number, letters)

@@ -259,57 +259,26 @@ func FlagText(kind, text string) (string, error) {
 	return text, nil
 }
 
-// units lists the lowercase names of the units of time. It is read-only.
-var units = []struct {
-	names []string
-	span  time.Duration
-}{
-	{[]string{"ns"}, time.Nanosecond},
-	{[]string{"us", "µs", "μs"}, time.Microsecond},
-	{[]string{"ms", "msec", "millisecond", "milliseconds"}, time.Millisecond},
-	{[]string{"s", "sec", "secs", "second", "seconds"}, time.Second},
-	{[]string{"m", "min", "mins", "minute", "minutes"}, time.Minute},
-	{[]string{"h", "hr", "hrs", "hour", "hours"}, time.Hour},
-	{[]string{"d", "day", "days"}, 24 * time.Hour},
-}
+// numbersWithUnits matches numbers that each have a unit, such as `1m 30s` or `5 min`.
+var numbersWithUnits = regexp.MustCompile(`^[-+]?([\d.]+\s*\pL+\s*)+$`)
 
-// parseDuration is like time.ParseDuration, but also accepts informal spellings: `30 s`, `1m 30s`,
-// `5 min`, `30S`, `1d`. fix suggests a spelling, and is empty if text is already in Go's syntax.
+// parseDuration is like time.ParseDuration, but allows spaces around a unit, as in `1m 30s`. On
+// failure, fix suggests a spelling.
 func parseDuration(text string) (t time.Duration, fix string, ok bool) {
 	text = strings.Trim(text, spaces)
-	if t, err := time.ParseDuration(text); err == nil {
+	if numbersWithUnits.MatchString(text) { // other spaces matter: `1 5s` is not 15s
+		text = strings.Join(strings.Fields(text), "")
+	}
+	t, err := time.ParseDuration(text)
+	switch {
+	case err == nil:
 		return t, "", true
+	case text == "" || strings.Trim(text, "0123456789") != "":
+		return 0, "write it in ms, s, m or h, as in 250ms, 30s, 5m or 24h", false
+	case strings.HasSuffix(text, "000"): // HAProxy's unit is the millisecond
+		return 0, fmt.Sprintf("write %sms or %[1]ss", clip(text)), false
 	}
-	const example = "write for example 5m, 30s or 250ms"
-	if text != "" && strings.Trim(text, "0123456789") == "" {
-		if strings.HasSuffix(text, "000") { // HAProxy's unit is the millisecond
-			return 0, fmt.Sprintf("write %sms or %[1]ss", clip(text)), false
-		}
-		return 0, "write for example " + clip(text) + "s", false
-	}
-	for rest := text; rest != ""; {
-		after := strings.TrimLeft(rest, "0123456789.")
-		number := rest[:len(rest)-len(after)]
-		name := strings.TrimLeft(after, spaces)
-		rest = strings.TrimLeft(name, letters+"µμ")
-		name = name[:len(name)-len(rest)]
-		rest = strings.TrimLeft(rest, spaces)
-		if name == "M" {
-			return 0, fmt.Sprintf("M may be minutes or months; write %sm", clip(number)), false
-		}
-		n, err := strconv.ParseFloat(number, 64)
-		span := time.Duration(0)
-		for _, u := range units {
-			if slices.Contains(u.names, strings.ToLower(name)) {
-				span = u.span
-			}
-		}
-		if sum := float64(t) + n*float64(span); err != nil || span == 0 || sum >= math.MaxInt64 {
-			return 0, example, false
-		}
-		t += time.Duration(math.Round(n * float64(span)))
-	}
-	return t, example, text != ""
+	return 0, "write for example " + clip(text) + "s", false
 }
 
 // wholeNumber parses an integer. It also accepts 1e+06 and 3.0, as written by programs that have

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 	"unicode/utf16"
 )
 
@@ -138,10 +139,7 @@ func TestAlternativeSpellingsMatchCanonicalValue(t *testing.T) {
 		{"listeners.NAME.limits.connections", "1e+06", "1000000"},
 		{"listeners.NAME.limits.connections", "100.0", "100"},
 		{"listeners.NAME.limits.idle_timeout", "30 s", "30s"},
-		{"listeners.NAME.limits.idle_timeout", "30S", "30s"},
 		{"listeners.NAME.limits.idle_timeout", "1m 30s", "1m30s"},
-		{"listeners.NAME.limits.idle_timeout", "5 Minutes", "5m"},
-		{"listeners.NAME.limits.idle_timeout", "1d", "24h"},
 		{"pools.NAME.retry.on_503", "yes", "true"},
 		{"pools.NAME.retry.on_503", "No", "false"},
 		{"pools.NAME.retry.on_503", "True", "true"},
@@ -197,9 +195,9 @@ func TestSettingNamesAcceptAlternativeSpellings(t *testing.T) {
 
 func TestAmbiguousValuesAreReportedWithHint(t *testing.T) {
 	for _, c := range []struct{ path, val, want string }{
-		{"listeners.NAME.limits.idle_timeout", "5M", `"5M" is not a duration; M may be minutes or months; write 5m`},
+		{"listeners.NAME.limits.idle_timeout", "5M", `"5M" is not a duration; write it in ms, s, m or h`},
 		{"listeners.NAME.limits.idle_timeout", "30", `"30" is not a duration: it has no unit; write for example 30s`},
-		{"listeners.NAME.limits.idle_timeout", "5m or so", `is not a duration; write for example 5m`},
+		{"listeners.NAME.limits.idle_timeout", "5m or so", `is not a duration; write it in ms`},
 		{"listeners.NAME.limits.head", "64K", `"64K" is not a size; write 64KiB, or the number of bytes`},
 		{"listeners.NAME.limits.head", "64mb", `"64mb" is not a size; write 64MiB, or the number of bytes`},
 		{"listeners.NAME.limits.head", "'1,024 B'", `"1,024 B" is not a size; write 1024B`},
@@ -321,6 +319,19 @@ func TestListsOfFlagsMayBeRepeatedAndHaveCommas(t *testing.T) {
 	}
 	if _, ds = fromFlags(Flags{Nodes: []string{","}}, w); !ds.Failed() {
 		t.Error("--nodes \",\" was accepted, want an error: unset shell variables produce such a list")
+	}
+}
+
+func TestDurationsHaveTheUnitsOfGo(t *testing.T) {
+	for text, want := range map[string]time.Duration{"0": 0, "500ms": 500 * time.Millisecond, "1m 30s": 90 * time.Second, " 1 h 30 m\n": 90 * time.Minute} {
+		if got, _, ok := parseDuration(text); !ok || got != want {
+			t.Errorf("parseDuration(%q) = %v, %t; want %v", text, got, ok, want)
+		}
+	}
+	for _, text := range []string{"", "1d", "5 min", "5M", "30S", "1 5s", "1m s", "1 000ms"} {
+		if got, fix, ok := parseDuration(text); ok || !strings.Contains(fix, "ms, s, m or h") {
+			t.Errorf("parseDuration(%q) = %v, %q, %t; want a fix that names the units", text, got, fix, ok)
+		}
 	}
 }
 
