@@ -17,12 +17,11 @@ func TestGroupFilesAreReadInCommonFormats(t *testing.T) {
 	for _, text := range []string{
 		"007,acme\nm2,müller",
 		"\ufeffSerial Number;Group\r\n007;acme\r\n;\r\nm2;müller;;\r\n\x1a",
-		"sep=;\n007;acme\r\r\nm2;müller\r\r\n",
+		"007;acme\r\r\nm2;müller\r\r\n",
 		"# a, b; c\n\n,,\n 007 ,\tacme\u00a0\n007,acme\nm2, \"müller\" \n",
 		"\"device_id\",\"org\"\n\"007\",\"acme\"\n\"m2\",\"müller \"\n",
 		"007   acme\nm2\tmüller\n",
 		"007\t\tacme\nm2\tmüller\n",
-		"group,serial\nacme,007\nmüller,m2",
 		string(wide),
 	} {
 		if got, mistakes := parseGroups([]byte(text)); mistakes != nil || !maps.Equal(got, map[string]string{"007": "acme", "m2": "müller"}) {
@@ -44,6 +43,9 @@ func TestGroupFileErrorsHaveLineNumbers(t *testing.T) {
 		"a,x\n,x":                             `2: group "x" has no client`,
 		"# meters\ra,x\rb,y\r":                "1: a lone carriage return",
 		"a\x00,\x00x\x00\n\x00":               "1: there is a NUL byte",
+		"sep=;\na;x":                          "1: sep= is a hint",
+		"\"sep=,\"\na,x":                      "1: sep= is a hint",
+		"#\ngroup,serial\nx,a\nx,b":           "2: the header puts the group before the client",
 		"a,x,y":                               "1: the line has more than two columns",
 		"a,x\nb,\"x":                          "2: a quote is not closed",
 		"a,\"x\"y":                            "1: text follows",
