@@ -153,7 +153,7 @@ func TestOnlyOrdinaryFilesAreReadAsKeys(t *testing.T) {
 	}
 }
 
-func TestJWTKeysAreReadInAnyEncoding(t *testing.T) {
+func TestJWTKeysAreReadInCommonForms(t *testing.T) {
 	k, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
@@ -187,7 +187,6 @@ func TestJWTKeysAreReadInAnyEncoding(t *testing.T) {
 		"a BOM before a JWKS":           {"verify", append([]byte("\ufeff"), set...), jwt.SigningMethodES256, k},
 		"a JWKS in UTF-16":              {"verify", utf16LE(string(set)), jwt.SigningMethodES256, k},
 		"the list of a JWKS alone":      {"verify", list.Keys, jwt.SigningMethodES256, k},
-		"loose spellings in a JWKS":     {"verify", bytes.ReplaceAll(bytes.ReplaceAll(set, []byte(`"EC"`), []byte(`"ec "`)), []byte(`"kid"`), []byte(`"use":" SIG","kid"`)), jwt.SigningMethodES256, k},
 		"padded numbers in a JWKS":      {"verify", bytes.Replace(set, []byte(b64(point[1:33])), []byte(b64(point[1:33])+"="), 1), jwt.SigningMethodES256, k},
 		"certificates by their key IDs": {"verify", byID, jwt.SigningMethodES256, k},
 		"a BOM before a key":            {"verify", append([]byte("\ufeff"), pem...), jwt.SigningMethodES256, k},
@@ -241,6 +240,7 @@ func TestPublicKeyIsRejectedAsHMACSecret(t *testing.T) {
 		"a public key": der, "this is a public key": []byte(base64.StdEncoding.EncodeToString(der)),
 		"a JWKS":                      jwks(t, map[string]any{"kty": "OKP", "crv": "Ed25519", "x": b64(make([]byte, 32))}),
 		"is a PEM file, not a secret": bytes.ReplaceAll(append([]byte("key: "), pem...), []byte("\n"), []byte(" ")),
+		"is a JWKS, not a secret":     jwks(t, map[string]any{"kty": "okp", "crv": "Ed25519", "x": b64(make([]byte, 32))}),
 		"without a byte order mark":   utf16LE("0123456789abcdef")[2:],
 		"16 bytes; fewer than 32":     utf16LE("0123456789abcdef"),
 	} {

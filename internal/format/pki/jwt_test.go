@@ -2,6 +2,7 @@ package pki_test
 
 import (
 	"bytes"
+	"strings"
 	"testing"
 
 	"roost/internal/format/pki"
@@ -35,4 +36,12 @@ func FuzzVerifyKeys(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestValuesOfAJWKAreCaseSensitive(t *testing.T) {
+	const file = `{"kty":"okp","crv":"Ed25519","x":"AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"}`
+	const want = `unsupported type: "okp Ed25519"`
+	if keys, _, err := pki.VerifyKeys([]byte(file)); err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("VerifyKeys(%s) = %v, %v; want an error with %s", file, keys, err, want)
+	}
 }
