@@ -48,7 +48,7 @@ demo: build ## compare Roost with round robin for 20 s
 image: ## build bin/roost-image.tar, an OCI image of static binaries for IMAGE_ARCH, without a daemon
 	@for a in $$(tr , ' ' <<<'$(IMAGE_ARCH)'); do set -x; \
 	  GOOS=linux GOARCH=$$a $(GO) build -ldflags '-s -w' -o $(BIN)/roost-linux-$$a ./cmd/roost; done
-	$(GO) run ./packaging/image -version $(or $(VERSION),v$(NUMBER)) -arch $(IMAGE_ARCH) -binary $(BIN)/roost-linux-ARCH -o $(BIN)/roost-image.tar
+	$(GO) run -C packaging/release ./image -version $(or $(VERSION),v$(NUMBER)) -arch $(IMAGE_ARCH) -binary $(abspath $(BIN))/roost-linux-ARCH -o $(abspath $(BIN))/roost-image.tar
 
 .PHONY: release
 release: ## archives, deb, rpm, image, manifests, SBOM and checksums of this commit, in OUT, and its fixture; see docs/dev/contributing.md
@@ -76,10 +76,10 @@ lint: ## format, vet, staticcheck, and the build for macOS
 	@out=$$(gofmt -l .); test -z "$$out" || { echo "not gofmt-ed: $$out"; exit 1; }
 	$(GO) vet ./...
 	$(GO) vet -tags manual ./cmd/roost
-	$(GO) vet -C packaging/release .
+	$(GO) vet -C packaging/release ./...
 	$(GO) build -modfile=tools/go.mod -o bin/staticcheck honnef.co/go/tools/cmd/staticcheck
 	bin/staticcheck ./...
-	cd packaging/release; ../../bin/staticcheck .
+	cd packaging/release; ../../bin/staticcheck ./...
 	GOOS=darwin GOARCH=arm64 $(GO) build '-gcflags=all=-N -l -dwarf=false' ./...
 
 .PHONY: vuln

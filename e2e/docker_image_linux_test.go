@@ -38,7 +38,7 @@ func TestImageOnADockerEngine(t *testing.T) {
 	e := newDockerEngine(t)
 	program(t, "node")
 	archive := filepath.Join(t.TempDir(), "image.tar")
-	mustRun(t, "", built(t, "image", "..", "./packaging/image"), "-trial", "-version", "latest", "-arch", runtime.GOARCH, "-binary", staticRoost(t), "-o", archive)
+	mustRun(t, "", built(t, "image", "../packaging/release", "./image"), "-trial", "-version", "latest", "-arch", runtime.GOARCH, "-binary", staticRoost(t), "-o", archive)
 	e.docker(t, "load", "--input", archive)
 	e.importImage(t, "traefik/whoami", map[string]string{"server.js": whoami}, `CMD ["node", "/server.js"]`)
 

@@ -53,7 +53,7 @@ func (r *release) build() error {
 
 func (r *release) writeImage() error {
 	name := filepath.Join(r.out, "roost_"+r.number()+"_image.tar")
-	_, err := r.goHere("run", "./packaging/image", "-binary", r.binary(platform{"linux", "ARCH"}), "-version", r.version,
+	_, err := r.goHere("run", "-C", "packaging/release", "./image", "-binary", r.binary(platform{"linux", "ARCH"}), "-version", r.version,
 		"-trial="+strconv.FormatBool(r.trial), "-o", name)
 	return err
 }

@@ -4,9 +4,13 @@ import (
 	"archive/tar"
 	"bytes"
 	"compress/gzip"
-	"crypto/sha256"
 	"fmt"
+	"io"
 	"time"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/tarball"
+	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
 // user is the UID that runs the program. Distroless images use the same UID, which systems do not
@@ -42,8 +46,8 @@ func files(program []byte) []file {
 // stateDir is where roost keeps its state in a container.
 const stateDir = "/var/lib/roost"
 
-// layer packs a program's root file system. diffID is the digest of the uncompressed layer.
-func layer(program []byte, at time.Time, fast bool) (packed []byte, diffID string, err error) {
+// layer packs a program's root file system.
+func layer(program []byte, at time.Time, fast bool) (v1.Layer, error) {
 	var text bytes.Buffer
 	w := tar.NewWriter(&text)
 	for _, f := range files(program) {
@@ -56,28 +60,19 @@ func layer(program []byte, at time.Time, fast bool) (packed []byte, diffID strin
 			h.Typeflag = tar.TypeDir
 		}
 		if err := w.WriteHeader(h); err != nil {
-			return nil, "", fmt.Errorf("pack %s: %w", f.name, err)
+			return nil, fmt.Errorf("pack %s: %w", f.name, err)
 		}
 		if _, err := w.Write(f.text); err != nil {
-			return nil, "", fmt.Errorf("pack %s: %w", f.name, err)
+			return nil, fmt.Errorf("pack %s: %w", f.name, err)
 		}
 	}
 	if err := w.Close(); err != nil {
-		return nil, "", fmt.Errorf("pack the layer: %w", err)
+		return nil, fmt.Errorf("pack the layer: %w", err)
 	}
-	var small bytes.Buffer
 	level := gzip.DefaultCompression
 	if fast {
 		level = gzip.BestSpeed
 	}
-	z, _ := gzip.NewWriterLevel(&small, level) // fails only for an invalid level
-	if _, err := z.Write(text.Bytes()); err != nil {
-		return nil, "", fmt.Errorf("compress the layer: %w", err)
-	}
-	if err := z.Close(); err != nil {
-		return nil, "", fmt.Errorf("compress the layer: %w", err)
-	}
-	return small.Bytes(), digest(text.Bytes()), nil
+	open := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(text.Bytes())), nil }
+	return tarball.LayerFromOpener(open, tarball.WithCompressionLevel(level), tarball.WithMediaType(types.OCILayer), tarball.WithCompressedCaching)
 }
-
-func digest(b []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(b)) }

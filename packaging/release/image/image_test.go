@@ -4,6 +4,7 @@ import (
 	"archive/tar"
 	"bytes"
 	"compress/gzip"
+	"crypto/sha256"
 	"debug/buildinfo"
 	"debug/elf"
 	"encoding/binary"
@@ -21,6 +22,9 @@ import (
 	"testing"
 	"time"
 
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/tarball"
+	"github.com/google/go-containerregistry/pkg/v1/types"
 	"github.com/santhosh-tekuri/jsonschema/v6"
 )
 
@@ -30,16 +34,16 @@ func sampleRelease() ([]program, release) {
 		release{version: "v1.2.3+dirty", revision: "0123456789abcdef", time: time.Date(2026, 11, 20, 12, 0, 0, 0, time.UTC)}
 }
 
-// layout is a parsed image file.
-type layout struct {
+// parsedImage is a parsed image file.
+type parsedImage struct {
 	t       *testing.T
 	files   map[string][]byte
 	schemas *jsonschema.Compiler
 }
 
-func open(t *testing.T, text []byte) *layout {
+func open(t *testing.T, text []byte) *parsedImage {
 	t.Helper()
-	l := &layout{t: t, files: map[string][]byte{}, schemas: jsonschema.NewCompiler()}
+	l := &parsedImage{t: t, files: map[string][]byte{}, schemas: jsonschema.NewCompiler()}
 	for _, e := range entries(t, text) {
 		if e.Typeflag == tar.TypeReg {
 			l.files[e.Name] = e.text
@@ -99,7 +103,7 @@ func entries(t *testing.T, text []byte) []entry {
 }
 
 // read validates a file of the layout against a schema, and decodes it.
-func (l *layout) read(name, schema string, into any) {
+func (l *parsedImage) read(name, schema string, into any) {
 	l.t.Helper()
 	text, ok := l.files[name]
 	if !ok {
@@ -124,16 +128,16 @@ func (l *layout) read(name, schema string, into any) {
 }
 
 // follow verifies and decodes the blob of a descriptor.
-func (l *layout) follow(d descriptor, mediaType, schema string, into any) {
+func (l *parsedImage) follow(d v1.Descriptor, mediaType types.MediaType, schema string, into any) {
 	l.t.Helper()
 	l.blob(d, mediaType)
 	l.read(blobName(d.Digest), schema, into)
 }
 
-func (l *layout) blob(d descriptor, mediaType string) []byte {
+func (l *parsedImage) blob(d v1.Descriptor, mediaType types.MediaType) []byte {
 	l.t.Helper()
 	b, ok := l.files[blobName(d.Digest)]
-	if !ok || d.MediaType != mediaType || d.Size != len(b) || d.Digest != digest(b) {
+	if !ok || d.MediaType != mediaType || d.Size != int64(len(b)) || d.Digest != digest(b) {
 		l.t.Fatalf("blob of %+v: exists %t, %d bytes, digest %s; want the descriptor's size and digest, and type %s", d, ok, len(b), digest(b), mediaType)
 	}
 	return b
@@ -146,7 +150,7 @@ func TestTheFileIsAnOCILayoutOfTwoImagesForTwoPlatforms(t *testing.T) {
 		t.Fatal(err)
 	}
 	l := open(t, text)
-	var top index
+	var top v1.IndexManifest
 	l.read("oci-layout", "image-layout-schema.json", &struct{ ImageLayoutVersion string }{})
 	l.read("index.json", "image-index-schema.json", &top)
 	want := []struct {
@@ -159,32 +163,32 @@ func TestTheFileIsAnOCILayoutOfTwoImagesForTwoPlatforms(t *testing.T) {
 	if len(top.Manifests) != len(want) {
 		t.Fatalf("index.json lists %d images, want %d", len(top.Manifests), len(want))
 	}
-	reached := map[string]bool{}
+	reached := map[v1.Hash]bool{}
 	for i, w := range want {
 		d := top.Manifests[i]
 		if a := d.Annotations; a["org.opencontainers.image.ref.name"] != w.ref || a["io.containerd.image.name"] != "docker.io/library/"+w.ref {
 			t.Errorf("image %d has the annotations %v, want the name %s", i, a, w.ref)
 		}
-		var platforms index
-		l.follow(d, typeIndex, "image-index-schema.json", &platforms)
+		var platforms v1.IndexManifest
+		l.follow(d, types.OCIImageIndex, "image-index-schema.json", &platforms)
 		reached[d.Digest] = true
 		for j, p := range programs {
 			d := platforms.Manifests[j]
-			if *d.Platform != (platform{p.arch, "linux"}) {
+			if d.Platform.String() != "linux/"+p.arch {
 				t.Errorf("platform = %+v, want linux on %s", d.Platform, p.arch)
 			}
-			var m manifest
-			l.follow(d, typeManifest, "image-manifest-schema.json", &m)
-			var c config
-			l.follow(m.Config, typeConfig, "config-schema.json", &c)
+			var m v1.Manifest
+			l.follow(d, types.OCIManifestSchema1, "image-manifest-schema.json", &m)
+			var c v1.ConfigFile
+			l.follow(m.Config, types.OCIConfigJSON, "config-schema.json", &c)
 			reached[d.Digest], reached[m.Config.Digest], reached[m.Layers[0].Digest] = true, true, true
 			if len(m.Layers) != 1 || len(c.RootFS.DiffIDs) != 1 {
 				t.Fatalf("the manifest has %d layers and the configuration %d, want 1 each", len(m.Layers), len(c.RootFS.DiffIDs))
 			}
-			if got := digest(unzip(t, l.blob(m.Layers[0], typeLayer))); got != c.RootFS.DiffIDs[0] {
+			if got := digest(unzip(t, l.blob(m.Layers[0], types.OCILayer))); got != c.RootFS.DiffIDs[0] {
 				t.Errorf("digest of the unpacked layer = %s, want %s", got, c.RootFS.DiffIDs[0])
 			}
-			if c.platform != *d.Platform || !c.Created.Equal(r.time) || c.Config.User != "65532:65532" || !reflect.DeepEqual(c.Config.Entrypoint, w.entrypoint) ||
+			if !c.Platform().Equals(*d.Platform) || !c.Created.Equal(r.time) || c.Config.User != "65532:65532" || !reflect.DeepEqual(c.Config.Entrypoint, w.entrypoint) ||
 				!reflect.DeepEqual(c.Config.ExposedPorts, map[string]struct{}{w.port: {}}) || !slices.Contains(c.Config.Env, "STATE_DIRECTORY=/var/lib/roost") {
 				t.Errorf("configuration of %s for %s = %+v, want that platform, time %v, user 65532, entrypoint %q, port %s and STATE_DIRECTORY", w.ref, p.arch, c, r.time, w.entrypoint, w.port)
 			}
@@ -194,7 +198,7 @@ func TestTheFileIsAnOCILayoutOfTwoImagesForTwoPlatforms(t *testing.T) {
 		}
 	}
 	for name := range l.files {
-		if d, ok := strings.CutPrefix(name, "blobs/sha256/"); ok && !reached["sha256:"+d] {
+		if d, ok := strings.CutPrefix(name, "blobs/sha256/"); ok && !reached[v1.Hash{Algorithm: "sha256", Hex: d}] {
 			t.Errorf("no descriptor refers to the blob %s", name)
 		}
 	}
@@ -209,13 +213,13 @@ func TestOlderLoadersFindEveryImage(t *testing.T) {
 		t.Fatal(err)
 	}
 	l := open(t, text)
-	var list []archived
+	var list tarball.Manifest
 	if err := json.Unmarshal(l.files["manifest.json"], &list); err != nil {
 		t.Fatal(err)
 	}
 	var tags []string
 	for _, a := range list {
-		var c config
+		var c v1.ConfigFile
 		l.read(a.Config, "config-schema.json", &c)
 		if got := digest(unzip(t, l.files[a.Layers[0]])); len(a.Layers) != 1 || got != c.RootFS.DiffIDs[0] {
 			t.Errorf("%s has the layers %v, want one that unpacks to the configuration's digest", a.RepoTags, a.Layers)
@@ -226,6 +230,10 @@ func TestOlderLoadersFindEveryImage(t *testing.T) {
 	if !slices.Equal(tags, want) {
 		t.Errorf("tags in manifest.json = %q, want %q", tags, want)
 	}
+}
+
+func digest(b []byte) v1.Hash {
+	return v1.Hash{Algorithm: "sha256", Hex: fmt.Sprintf("%x", sha256.Sum256(b))}
 }
 
 func unzip(t *testing.T, b []byte) []byte {
@@ -243,14 +251,23 @@ func unzip(t *testing.T, b []byte) []byte {
 
 func TestImageHasOnlyTheProgramAndWritableDirectories(t *testing.T) {
 	at := time.Date(2026, 11, 20, 12, 0, 0, 0, time.UTC)
-	packed, _, err := layer([]byte("program"), at, false)
+	l, err := layer([]byte("program"), at, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	unpacked, err := l.Uncompressed()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer unpacked.Close()
+	text, err := io.ReadAll(unpacked)
 	if err != nil {
 		t.Fatal(err)
 	}
 	parents := map[string]bool{".": true}
 	last := ""
 	var got []string
-	for _, e := range entries(t, unzip(t, packed)) {
+	for _, e := range entries(t, text) {
 		name := path.Clean(e.Name)
 		if !parents[path.Dir(name)] || e.Name <= last || !e.ModTime.Equal(at) || e.Uname != "" || e.Gid != e.Uid {
 			t.Errorf("entry %+v follows %s; want sorted names, parents first, the release's time, no user name and equal IDs", e.Header, last)
@@ -360,11 +377,11 @@ func TestWriteWholeIsAtomic(t *testing.T) {
 }
 
 func TestDockerfileMatchesThePackedImages(t *testing.T) {
-	text, err := os.ReadFile("../Dockerfile")
+	text, err := os.ReadFile("../../Dockerfile")
 	if err != nil {
 		t.Fatal(err)
 	}
-	mod, err := os.ReadFile("../../go.mod")
+	mod, err := os.ReadFile("../../../go.mod")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -385,7 +402,7 @@ func TestDockerfileMatchesThePackedImages(t *testing.T) {
 		stages = append(stages, fmt.Sprintf("FROM base AS %s\nEXPOSE %s\n%sENTRYPOINT %s\n", im.name, strings.TrimSuffix(im.port, "/tcp"), health,
 			strings.ReplaceAll(string(entrypoint), ",", ", ")))
 	}
-	c := roostImage.config("amd64", "", r).Config
+	c := roostImage.config("amd64", r).Config
 	want := []string{"golang:" + version + " AS build\n", "\nUSER " + c.User + "\n", "\nENV " + strings.Join(c.Env, " ") + "\n", strings.Join(stages, "\n")}
 	for _, f := range files(nil) {
 		if len(f.text) > 0 {
