@@ -57,7 +57,7 @@ var (
 	// sequentialPackages share no memory between goroutines, so the race detector can find nothing
 	// in their tests, and the race suite leaves them out. Tests of the packages that call them
 	// concurrently, such as serve and control, still run their code with it.
-	sequentialPackages = []string{"./bench/replay", "./sim", "./sim/rollouts", "./sim/scenes/scene", "./packaging/image", "./internal/admin/problems",
+	sequentialPackages = []string{"./bench/replay", "./sim", "./sim/rollouts", "./sim/scenes/scene", "./internal/admin/problems",
 		"./internal/cluster/certs/renewal", "./internal/cluster/seeds/seedlist", "./internal/config", "./internal/config/changes",
 		"./internal/discover/nodelist", "./internal/format/dburl", "./internal/format/human", "./internal/format/proxyproto",
 		"./internal/format/textfile", "./internal/plan/health", "./internal/plan/edits/intent", "./internal/plan/loads",

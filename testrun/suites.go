@@ -101,7 +101,7 @@ func (r *runner) long(ctx context.Context) error {
 	if err := r.selected(ctx, longTests); err != nil {
 		return err
 	}
-	release := r.goTest(ctx, ".") // a separate module
+	release := r.goTest(ctx, "./...") // a separate module
 	release.Dir = "packaging/release"
 	return r.report.follow(release)
 }

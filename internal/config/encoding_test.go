@@ -18,7 +18,6 @@ func TestNamedTextFilesAreRejectedWithTheirCause(t *testing.T) {
 		"routes: [ { key: { from: 'jwt:org', secret: file } } ]",
 		"announced: [ { domains: a.example, token: file } ]\ngossip: { key: gossip.key }",
 		"gossip: { key: file }",
-		"listeners: { web: { error_page: file } }",
 		"render: { nginx: { file: out, template: file } }",
 	} {
 		for want, file := range files {
@@ -32,24 +31,20 @@ func TestNamedTextFilesAreRejectedWithTheirCause(t *testing.T) {
 	}
 }
 
-func TestResponseFileKeepsItsBytes(t *testing.T) {
-	for _, test := range []struct {
-		name, body string
-		warnings   int
-	}{
-		{"a.csv", "\ufeffa,b\r\n", 0},
-		{"a.txt", "```\ra\r", 0},
-		{"a.bin", "\xff\xfe\x00\x01", 0},
-		{"a.html", string(utf16LE("<p>")), 1},
-		{"a.json", string(utf16LE("{}")), 1},
+func TestResponseFileIsConvertedOnlyByItsByteOrderMark(t *testing.T) {
+	for _, test := range []struct{ name, file, want string }{
+		{"a.json", "\ufeff{}\r\n", "{}\r\n"},
+		{"a.html", string(utf16LE("<p>")), "<p>"},
+		{"a.txt", "```\ra\r", "```\ra\r"},
+		{"a.png", "\x89PNG\r\n\x00\xff", "\x89PNG\r\n\x00\xff"},
 	} {
-		w := systemWithKeys(t, map[string][]byte{test.name: []byte(test.body)})
+		w := systemWithKeys(t, map[string][]byte{test.name: []byte(test.file)})
 		cfg, ds := parse("roost.yaml", []byte("routes: [ { respond: { file: "+test.name+" } } ]"), w)
-		if cfg == nil || len(ds) != test.warnings {
-			t.Fatalf("%s: diagnostics %v, want no error and %d warnings", test.name, ds, test.warnings)
+		if cfg == nil || len(ds) != 0 {
+			t.Fatalf("%s: diagnostics %v, want none", test.name, ds)
 		}
-		if got := cfg.Routes[0].Reply.Body; got != test.body {
-			t.Errorf("%s: body = %q, want %q", test.name, got, test.body)
+		if got := cfg.Routes[0].Reply.Body; got != test.want {
+			t.Errorf("%s: body = %q, want %q", test.name, got, test.want)
 		}
 	}
 }
@@ -62,5 +57,13 @@ func TestErrorPageIsConvertedToUTF8(t *testing.T) {
 	}
 	if got := cfg.Listeners[0].Settings.ErrorPage; got != "<p>{status}" {
 		t.Errorf("error page = %q, want <p>{status}", got)
+	}
+}
+
+func TestErrorPageInUTF16WithoutAMarkIsRejected(t *testing.T) {
+	w := systemWithKeys(t, map[string][]byte{"sorry.html": utf16LE("<p>{status}")[2:]})
+	cfg, ds := parse("roost.yaml", []byte("listeners: { web: { error_page: sorry.html } }"+onePool), w)
+	if cfg != nil || len(ds) != 1 || !strings.Contains(ds[0].Message, "save the file as UTF-8") {
+		t.Errorf("diagnostics %v, want one error with the remedy", ds)
 	}
 }
