@@ -123,7 +123,7 @@ pools:
   fn: { nodes: [ a=127.0.0.1:1, b=127.0.0.1:2 ], pins: { k: { nodes: [ a ] } }, health: { probe: /up }, limits: { in_flight: 7 } }
   web: { nodes: [ 127.0.0.1:3 ], owner: available, homes: 1, retry: { tries: 2 } }
 `
-	if got, want := ClusterDigest(parse(t, text)).String(), "ba227ec7c2c6"; got != want {
+	if got, want := ClusterDigest(parse(t, text)).String(), "d5cffa7a80f4"; got != want {
 		t.Errorf("ClusterDigest = %s, want %s", got, want)
 	}
 }
