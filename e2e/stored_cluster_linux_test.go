@@ -158,7 +158,13 @@ func checkCluster(t *testing.T, f *fixture) {
 		m.join = []string{storedClosedAddr}
 		f.restoreState(t, m.state)
 		boot(t, m)
-		waittest.For(t, "lb2 leads with the vote of lb1", func() bool { return m.status(t).Members.Leader == "lb2" })
+		waittest.For(t, "lb2 has replaced lb1 as the voter", func() bool {
+			members := m.status(t).Members.Members
+			isVoter := func(id core.MemberID) bool {
+				return slices.ContainsFunc(members, func(o core.MemberStatus) bool { return o.ID == id && o.Voter })
+			}
+			return isVoter("lb2") && !isVoter("lb1")
+		})
 	})
 }
 

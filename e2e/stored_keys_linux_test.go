@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"roost/internal/core"
@@ -97,6 +98,14 @@ func checkSessions(t *testing.T, f *fixture) {
 	f.restoreState(t, m.state)
 	boot(t, m)
 	wantSameNodes(t, m, f.visits(t))
+	if !f.since("0.4.0") {
+		return
+	}
+
+	// Roost's cookie names its node, so it also works without the state, and with another table.
+	other := newStoredMember(t, strings.ReplaceAll(storedSessions, "NODES", fmt.Sprintf("NODES, %q, %q", storedNode(4), storedNode(5))))
+	boot(t, other)
+	wantSameNodes(t, other, slices.DeleteFunc(f.visits(t), func(v storedVisit) bool { return v.Path != "/own/page" }))
 }
 
 const storedRooms = `
