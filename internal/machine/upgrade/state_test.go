@@ -3,6 +3,7 @@ package upgrade
 import (
 	"bytes"
 	"io"
+	"strings"
 	"testing"
 )
 
@@ -25,4 +26,10 @@ func FuzzState(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestChildOfAParentWithoutStateNamesTheRemedy(t *testing.T) {
+	if _, err := new(Parent).State(); err == nil || !strings.Contains(err.Error(), "restart Roost") {
+		t.Errorf("State() without a pipe for it: error %v, want one that advises a restart", err)
+	}
 }
