@@ -14,7 +14,7 @@ import (
 // TestAgentNodesJoinAndLeaveUnderLoad checks a cluster that learns of nodes only from their agents.
 func TestAgentNodesJoinAndLeaveUnderLoad(t *testing.T) {
 	t.Parallel()
-	ms := newMembers(t, "sqlite", nodeList(echoes(t, 1)...))
+	ms := newMembers(t, "sqlite", nodeList(echoes(t, 1)...)+",agents")
 	boot(t, ms...)
 	agree(t, ms)
 	// awaitNodes waits until all balancers send keys to these nodes, and to no others.

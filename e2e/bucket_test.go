@@ -19,7 +19,7 @@ func TestMembersJoinByBucketAndSurviveItsOutage(t *testing.T) {
 	withBucket := func(name string, args ...string) *exec.Cmd {
 		return exec.Command("env", slices.Concat(s3.Env(), []string{name}, args)...)
 	}
-	ms := newMembers(t, "sqlite", nodeList(echoes(t, 1)...))
+	ms := newMembers(t, "sqlite", nodeList(echoes(t, 1)...)+",agents")
 	for _, m := range ms {
 		m.key = ""
 		m.join = []string{join}

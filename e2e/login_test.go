@@ -51,7 +51,7 @@ func TestWebPageRequiresLogin(t *testing.T) {
 	nodes := echoes(t, 2)
 	b := serveConfig(t, 1, fmt.Sprintf(`
 listeners: { web: { address: "127.0.0.1:0" } }
-routes: [ { key: "header:X-Key", pool: default } ]
+routes: [ { key: "header:X-Org", pool: default } ]
 pools: { default: { nodes: [ "alpha=%s", "beta=%s" ] } }
 admin: { listen: "ADMIN" }
 `, nodes[0], nodes[1]))
@@ -63,7 +63,7 @@ admin: { listen: "ADMIN" }
 		p := c.newTab(t).open(b.loginLink(t).URL)
 		p.await(showsView + ` && !location.href.includes("#")`)
 		const key = `<img src=x onerror=window.ran=1>`
-		b.sendKeyUntil(t, "X-Key", key, func() (shown bool) {
+		b.sendKeyUntil(t, "X-Org", key, func() (shown bool) {
 			p.eval(fmt.Sprintf(`document.getElementById("keys").textContent.includes(%q)`, key), &shown)
 			return shown
 		})

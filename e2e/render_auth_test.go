@@ -30,6 +30,7 @@ routes:
     request_headers: { X-User: "{user}", Authorization: "" }
   - { match: { listener: plain, path: "/{page}" } }
   - { match: { host: staff.test }, auth: { users: %q } }
+  - { match: { host: a.test, path: /push/* }, rewrite: /* }
   - { match: { path: "/{page}" } }
   - {}
 pools: { app: { nodes: [ %q ] } }
@@ -57,6 +58,10 @@ pools: { app: { nodes: [ %q ] } }
 		{target: "/admin/public/a", host: "staff.test", want: "200"},
 		{target: "/admin/x", host: "staff.test", fields: ann, want: "200"},
 		{target: "/ADMIN/x", host: "staff.test", fields: sam, want: "40"}, // needs both files
+		{target: "/push/admin/x", want: "401"},
+		{target: "/push/admin/x", fields: ann, want: "200"},
+		{target: "/push/admin/public/a", want: "200"},
+		{target: "/t/a/keys/1", want: "401"},
 		{target: "/page", listener: 1, want: "200"},
 		{target: "/admin", listener: 1, fields: ann, want: "308"},
 		{target: "/ADMIN", listener: 1, want: "308"},

@@ -17,6 +17,7 @@ import (
 
 // ruleRequest is sent to Roost and to the programs, which must respond alike.
 type ruleRequest struct {
+	method         string // by default GET
 	target, fields string
 	host, from     string // by default a.test, and 127.0.0.1
 	listener       int    // index in rulesConfig
@@ -71,7 +72,7 @@ func (q ruleRequest) send(t *testing.T, addresses [3]string) string {
 	}
 	defer c.Close()
 	c.SetDeadline(time.Now().Add(patience))
-	head := strings.TrimSpace(fmt.Sprintf("GET %s HTTP/1.1\nHost: %s\n%s", q.target, cmp.Or(q.host, "a.test"), q.fields)) + "\n\n"
+	head := strings.TrimSpace(fmt.Sprintf("%s %s HTTP/1.1\nHost: %s\n%s", cmp.Or(q.method, "GET"), q.target, cmp.Or(q.host, "a.test"), q.fields)) + "\n\n"
 	if q.proxyFor != "" {
 		head = "PROXY TCP4 " + q.proxyFor + " 127.0.0.1 1000 80\n" + head
 	}

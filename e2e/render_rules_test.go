@@ -55,7 +55,7 @@ pools:
 `
 
 func ruleRequests() []ruleRequest {
-	const proxy, forwardedFor, plain, proxied = "127.0.0.2", "X-Forwarded-For: ", 1, 2
+	const proxy, unlisted, forwardedFor, plain, proxied = "127.0.0.2", "127.0.0.3", "X-Forwarded-For: ", 1, 2
 	const upgrade = "Connection: Upgrade\nUpgrade: websocket\nSec-WebSocket-Version: 13\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA=="
 	return []ruleRequest{
 		{target: "/", fields: "X-User: root\nX_User: root\nX-Both: client", want: "200 X-Frame=deny X-Node=node | a.test / X-Both=listener X-Client=127.0.0.1 http GET a.test"},
@@ -78,7 +78,26 @@ func ruleRequests() []ruleRequest {
 		{target: "/admin", from: proxy, fields: forwardedFor + "10.0.0.1, unknown", want: "403"},
 		{target: "/admin", from: proxy, fields: forwardedFor + "192.0.2.7, 10.9.0.1", want: "403"},
 		{target: "/admin", from: proxy, fields: forwardedFor + "192.0.2.7" + strings.Repeat(", 10.9.0.1", 12), want: "403"},
-		{target: "/admin", from: proxy, fields: forwardedFor + "192.0.2.7, 10.0.0.1, 10.9.0.1", want: "200"},
+		{target: "/admin", from: proxy, fields: forwardedFor + "192.168.0.7, 10.0.0.1, 10.9.0.1", want: "200"},
+		{target: "/admin", from: proxy, fields: forwardedFor + "192.0.2.7, 10.0.0.1, 10.9.0.1", want: "403"},
+		{target: "/admin", from: unlisted, fields: forwardedFor + "192.0.2.7", want: "403"},
+		{target: "//ADMIN", from: unlisted, fields: forwardedFor + "2001:db8::1, 192.0.2.7:80, 100.64.0.1", want: "403"},
+		{target: "/admin", from: unlisted, fields: forwardedFor + "192.0.2.7\n" + forwardedFor + "172.16.0.1", want: "403"},
+		{target: "/admin", from: unlisted, fields: forwardedFor + "2001:db8::1\nX-Real-IP: 2001:db9::1", want: "403"},
+		{target: "/admin", from: unlisted, fields: `Forwarded: for="[2001:db9::1]:80";proto=http`, want: "403"},
+		{target: "/admin", from: unlisted, fields: forwardedFor + "2001:db8::1, 172.31.0.1, unknown", want: "200"},
+		{target: "/admin", from: unlisted, fields: "Forwarded: for=10.0.0.1;by=192.0.2.7", want: "200"},
+		{target: "/", from: unlisted, fields: forwardedFor + "192.0.2.7", want: "200"},
+		{target: "/", fields: "X-Original-URL: /admin\nX-Rewrite-URL: /admin", want: "GET a.test"},
+		{target: "/t/a/users/1", want: "403"},
+		{target: "/acme/secret/x", want: "404"},
+		{target: "/push/admin/x", want: "403"},
+		{target: "/push/ADMIN;a/x", want: "403"},
+		{target: "/push/admin/x", from: unlisted, want: "a.test /admin/x "},
+		{target: "/push/admin/public/a", want: "a.test /admin/public/a "},
+		{target: "/push/acme/secret/x", want: "404"},
+		{target: "/push/shop/a", from: proxy, fields: forwardedFor + "198.51.100.8", want: "403"},
+		{target: "/push/shop/a", want: "a.test /shop/a "},
 		{target: "/admin", listener: proxied, proxyFor: "10.0.0.1", want: "200"},
 		{target: "/admin", listener: proxied, proxyFor: "192.0.2.7", fields: forwardedFor + "10.0.0.1", want: "403"},
 		{target: "/admin", listener: proxied, proxyFor: "10.9.0.1", fields: forwardedFor + "192.0.2.7", want: "403"},
@@ -190,6 +209,8 @@ func TestRenderedHAProxyMatchesQueriesAndConvertsKeys(t *testing.T) {
 listeners: { web: { address: %q } }
 routes:
   - { match: { query: { mode: debug } }, respond: 403 }
+  - { match: { methods: DELETE }, allow: 10.0.0.0/8 }
+  - { match: { path: /inner, client: 127.0.0.0/8 }, respond: 202 }
   - { match: { path: /sync, query: { since: false }, headers: { X-Old: false } }, respond: 204 }
   - { match: { path: "/p/{pad}" }, key: { from: "{pad}", decode: true, lower: true } }
   - { key: { from: "query:pad", lower: true } }
@@ -199,6 +220,8 @@ pools: { pads: { nodes: [ "%s" ] } }
 		{target: "/?a&%6Dode=d%65bug", want: "403"}, {target: "/?mode=debugger", want: "200"}, {target: "/?mode&mode=debug", want: "200"},
 		{target: "/?amode=debug", want: "200"}, {target: "/sync", want: "204"}, {target: "/sync?a=since", want: "204"},
 		{target: "/sync?a&since", want: "200"}, {target: "/sync", fields: "X-Old: 1", want: "200"},
+		{method: "DELETE", target: "/", want: "403"}, {method: "delete", target: "/", want: "403"},
+		{target: "/inner", fields: "X-Forwarded-For: 10.0.0.1", want: "202"}, {target: "/inner", fields: "X-Forwarded-For: 192.0.2.7", want: "403"},
 	} {
 		if got := q.send(t, addresses); !strings.HasPrefix(got, q.want) {
 			t.Errorf("request %+v: got %q, want status %s", q, got, q.want)

@@ -90,7 +90,7 @@ func bootAndJoin(t *testing.T, f *fixture, addr string, m *member) {
 }
 
 func newClusterMember(t *testing.T, f *fixture) *member {
-	more := storedCache
+	more := strings.Replace(storedCache, "NODES", "NODES, agents", 1)
 	if f.since("0.2.0") {
 		more += "\nannounced: [ { domains: '*.example.com', listener: web } ]\nroutes: [ { match: { host: pool.test }, pool: default } ]"
 	}
@@ -103,6 +103,9 @@ func newClusterMember(t *testing.T, f *fixture) *member {
 // fillCluster stops a balancer while an agent announces a node and a service.
 func fillCluster(t *testing.T, f *fixture) {
 	m := newClusterMember(t, f)
+	if !f.since("0.11.0") {
+		m.more = strings.Replace(m.more, ", agents", "", 1)
+	}
 	f.write(t, filepath.Base(m.key), []byte(readText(t, gossipKey(t))))
 	boot(t, m)
 	args := []string{"agent", "--member", storedAgent, "--gossip", f.ownAddr(storedAgentPort), "--join", m.gossip, "--gossip-key", m.key, "--nodes", storedNode(4)}

@@ -39,7 +39,7 @@ func takeReadmePicture(t testing.TB) {
 	for len(keys) < 1000 {
 		keys = append(keys, fmt.Sprint("tenant-", len(keys)))
 	}
-	b := serve(t, "--nodes", strings.Join(listed, ","), "--key", "query:key")
+	b := serve(t, "--nodes", strings.Join(listed, ","), "--key", "query:org")
 	client := newClient(t, false)
 	p := startChromium(t).newPage(t)
 	p.call("Emulation.setDeviceMetricsOverride", cdp{"width": width, "height": 900, "deviceScaleFactor": 2, "mobile": false}, nil)
@@ -55,7 +55,7 @@ func takeReadmePicture(t testing.TB) {
 		if c.n%2 == 0 {
 			key = int(math.Pow(float64(len(keys)), rand.Float64())) - 1 // a few keys are popular
 		}
-		do(client, "GET", b.url(fmt.Sprintf("/?key=%s&ms=%d", keys[key], 1+rand.IntN(2))), nil)
+		do(client, "GET", b.url(fmt.Sprintf("/?org=%s&ms=%d", keys[key], 1+rand.IntN(2))), nil)
 	})
 	for range 12 { // fills the history of the charts
 		l.begun(t, 10*rate)

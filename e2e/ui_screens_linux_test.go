@@ -39,7 +39,7 @@ listeners:
   notes: { address: %q, service: notes }
 routes:
   - { name: search, match: { listener: web, path: /search }, pool: search }
-  - { name: shop, key: "query:key", pool: shop }
+  - { name: shop, key: "query:org", pool: shop }
 pools:
   search: { nodes: [ %q, %q ] }
   shop: { nodes: [ %q, %q ] }
@@ -55,7 +55,7 @@ services:
 
 	// Traffic arrives as rows of a change.
 	for i := range 40 {
-		get(t, client, b.url(fmt.Sprint("/?key=", i%8)))
+		get(t, client, b.url(fmt.Sprint("/?org=", i%8)))
 		get(t, client, b.url("/search"))
 	}
 	p.awaitText("#poolItems", `search[^]*1 of 2 nodes healthy, 1\sproblem[^]*shop[^]*healthy\s+[1-9]`)

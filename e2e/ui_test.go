@@ -45,7 +45,7 @@ admin: { listen: "ADMIN" }
 listeners: { web: { address: "127.0.0.1:0" } }
 routes:
   - { name: idle, match: { path: /idle }, pool: idle }
-  - { name: web, key: "query:key", pool: web }
+  - { name: web, key: "query:org", pool: web }
 pools:
   idle: { nodes: [ %q ] }
   web: { nodes: [ "n1=%s", "n2=%s", "n3=%s" ] }
@@ -58,7 +58,7 @@ pools:
 	b.must(t, "keys", "pin", "tenant-0", "n3", "--pool", "web")
 	traffic := func(t *testing.T) {
 		for i := range 10 * len(keys) {
-			get(t, client, b.url("/?key="+keys[i%len(keys)]))
+			get(t, client, b.url("/?org="+keys[i%len(keys)]))
 		}
 	}
 	logIn := func(t *testing.T, args ...string) *tab {
@@ -78,7 +78,7 @@ pools:
 		p = logIn(t)
 		p.awaitText("#hero", `\d`) // BenchmarkFirstNumbersOfThePage checks the time
 		p.awaitText("#work", "share of the time")
-		p.awaitText("#origin", "Route web: key query:key")
+		p.awaitText("#origin", "Route web: key query:org")
 		p.awaitText("#rateSpan", `^last \d+\ss,`)
 		p.await(`(({x, width}) => x > 50 && Math.round(x + width) === 100)(document.getElementById("rateLine").lastChild.getBBox())`) // only the newest part of the chart
 		p.awaitText("#unit", "^10 keys; a dot is a key")
@@ -215,8 +215,15 @@ pools:
 		first.awaitText("#connection", "paused")
 		first.call("Page.bringToFront", nil, nil)
 		first.awaitText("#connection", "live")
+		var token string
+		first.eval(`sessionStorage.token`, &token)
 		first.eval(`document.getElementById("logout").click()`, nil)
 		first.await(showsLogin + ` && !sessionStorage.token && !document.getElementById("nodes").textContent.trim()`)
+		var status int
+		first.eval(fmt.Sprintf(`fetch("api/v1/session", { headers: { Authorization: %q } }).then(r => r.status)`, "Bearer "+token), &status)
+		if token == "" || status != 401 {
+			t.Errorf("the token %q gets status %d after the logout, want 401", token, status)
+		}
 	})
 
 	t.Run("a balancer that hangs", func(t *testing.T) {

@@ -61,8 +61,9 @@ Each line is a JSON object for one request or connection, written when it ends. 
 ### Hashed values
 
 A value that may be a credential is replaced by ` + "`#`" + ` and eight hex digits of its hash. Within a pool, equal values have equal hashes.
-A name counts as sensitive if it is ` + "`sid`, or contains `auth`, `cookie`, `token`, `sess`, `secret`, `passw`, `apikey`, `api-key` or `api_key`" + `,
-in any letter case. Other parameters, such as ` + "`code` and `sig`, are logged in full. `admin.show_keys`" + ` changes these rules.
+A name counts as sensitive if it contains ` + "`auth`, `cookie`, `token`, `sess`, `secret`, `passw`, `passphrase`, `passcode`, `apikey`, `credential`, `signature`, `jwt` or `hmac`" + `,
+in any letter case. So does one with a word that ends in ` + "`key` or `keys`, or with the word `sid`, `sig`, `sign`, `pass`, `pwd`, `cred` or `creds`" + `, as in ` + "`X-Access-Key` and `userPass`" + `.
+Other parameters, such as ` + "`code`, are logged in full. `admin.show_keys`" + ` changes these rules.
 
 ` + hashedValues() + `
 ## Spans
@@ -197,7 +198,7 @@ func problemCodes() string {
 
 func hashedValues() string {
 	return header("field", "hashed part") +
-		row("`key`", "all of it, if one of the route's keys uses a cookie, a JWT, a regex on the URL, or a value with a sensitive name, also within a path or URL") +
+		row("`key`", "all of it, if one of the route's keys uses a cookie, a JWT, a regex on the URL, or a value with a sensitive name, also within a path or URL; the same for `mqtt:username` and `bytes_until` from 16 bytes on, without a regex") +
 		row("`target`", "query parameters and captured segments with a sensitive name, and a parameter from which the route reads a JWT") +
 		row("`referer`", "query parameters with a sensitive name")
 }

@@ -176,7 +176,7 @@ func (s *Server) identify(r *http.Request, in connInfo) caller {
 		return caller{known: !in.token}
 	}
 	token := s.options.Token()
-	if login := token.verify(text, time.Now()); login != nil {
+	if login := token.verify(text, time.Now()); login != nil && !s.logouts.has(text) {
 		return caller{known: true, session: login}
 	}
 	return caller{known: !in.token || token.matches(text)}
@@ -189,7 +189,7 @@ func (s *Server) refuseUnknown(w *response, r *http.Request) *failure {
 	s.refusals.log(s.log, time.Now(), r.RemoteAddr, bearer(r) != "")
 	w.Header().Set("WWW-Authenticate", challenge)
 	if strings.HasPrefix(bearer(r), sessionPrefix) {
-		return refuse(http.StatusUnauthorized, api.CodeUnauthorized, "this login has expired, or the admin token has changed; 'roost web' prints a new link")
+		return refuse(http.StatusUnauthorized, api.CodeUnauthorized, "this login has expired or was logged out, or the admin token has changed; 'roost web' prints a new link")
 	}
 	return refuse(http.StatusUnauthorized, api.CodeUnauthorized,
 		"send Authorization: Bearer with the token from admin.token in the state directory; the unix socket needs no token")

@@ -30,14 +30,25 @@ func (r *router) loginRoutes() {
 		r.login, func(op *huma.Operation, needs *operation) {
 			needs.tokenRule = freeWithoutQuery
 			op.Security = []map[string][]string{{}}
-			op.Description = "The token allows the operations session, view and its stream, where, drain, undrain, pin and unpin. " +
-				"A read-only token allows the last four only with dry_run=true. A token is valid until it expires or the admin token changes."
+			op.Description = "The token allows the operations session, logout, view and its stream, where, drain, undrain, pin and unpin. " +
+				"A read-only token allows the last four only with dry_run=true. A token is valid until it expires or logs out, or the admin token changes."
 		})
 	add(r, http.MethodGet, "/session", "session", "Show the permissions and expiry of the caller's token", offered, nil,
 		func(ctx context.Context, _ *noInput) (*answer[api.Session], error) {
 			s, _ := ctx.Value(sessionKey{}).(*session)
 			return &answer[api.Session]{s.show()}, nil
 		})
+	add(r, http.MethodDelete, "/session", "logout", "End the login of the caller's token", offered, nil, r.logout, func(op *huma.Operation, _ *operation) {
+		op.Description = "This balancer refuses the token from then on, also after a restart. The admin token is not affected."
+	})
+}
+
+func (s *Server) logout(ctx context.Context, _ *noInput) (*answer[api.Session], error) {
+	login, _ := ctx.Value(sessionKey{}).(*session)
+	if login != nil {
+		s.logouts.add(login, time.Now())
+	}
+	return &answer[api.Session]{login.show()}, nil
 }
 
 func (s *Server) makeLink(_ context.Context, in *struct{ Body api.LinkRequest }) (*answer[api.Link], error) {

@@ -16,6 +16,7 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
+	"roost/internal/machine/atomicfile"
 	"roost/internal/testkit/clocktest"
 )
 
@@ -162,6 +163,29 @@ func TestSessionIsValidAcrossProcessesUntilExpiry(t *testing.T) {
 	})
 }
 
+func TestLogoutEndsOnlyItsOwnLoginAlsoInTheNextProcess(t *testing.T) {
+	clocktest.Run(t, func(t *testing.T) {
+		o := options()
+		o.Logouts = &atomicfile.State{Dir: t.TempDir(), Name: "logouts"}
+		s := New(o)
+		ended := logIn(t, s, `{"lifetime":"1h","read_only":true}`)
+		other := logIn(t, s, `{"lifetime":"3h"}`)
+		for _, token := range []string{ended.Token, secret} {
+			decodeOK[api.Session](t, withToken(s, token, "DELETE", "/api/v1/session", ""))
+		}
+		for _, server := range []*Server{s, New(o)} {
+			wantCode(t, withToken(server, ended.Token, "GET", "/api/v1/session", ""), api.CodeUnauthorized)
+			decodeOK[api.Session](t, withToken(server, other.Token, "GET", "/api/v1/session", ""))
+			decodeOK[api.Session](t, withToken(server, secret, "GET", "/api/v1/session", ""))
+		}
+		time.Sleep(2 * time.Hour)
+		decodeOK[api.Session](t, withToken(s, other.Token, "DELETE", "/api/v1/session", ""))
+		if n := len(s.logouts.expires); n != 1 {
+			t.Errorf("%d logouts are kept after the first has expired, want 1", n)
+		}
+	})
+}
+
 func TestAdminTokenChangeRevokesSessionsAndLinks(t *testing.T) {
 	s := New(options())
 	login := logIn(t, s, "{}")
@@ -185,6 +209,9 @@ func TestSessionAllowsOnlyWebPageRoutes(t *testing.T) {
 		token := logIn(t, s, body).Token
 		var opened []string
 		for op, x := range good {
+			if op == "DELETE /api/v1/session" { // it would end the login
+				continue
+			}
 			method, _, _ := strings.Cut(strings.Replace(op, "GET", "HEAD", 1), " ") // streams end at once
 			if withToken(s, "", method, x.target, x.body).Code == http.StatusUnauthorized && withToken(s, token, method, x.target, x.body).Code == http.StatusOK {
 				described, _ := d.below(op)

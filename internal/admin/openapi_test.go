@@ -80,6 +80,7 @@ var good = map[string]struct{ target, body string }{
 	"GET /api/v1/view/stream":                        {"/api/v1/view/stream?pool=fn", ""},
 	"POST /api/v1/links":                             {"/api/v1/links", `{"read_only":true,"lifetime":"1h"}`},
 	"POST /api/v1/session":                           {"/api/v1/session", `{"secret":"unused"}`},
+	"DELETE /api/v1/session":                         {"/api/v1/session", ""},
 	"GET /api/v1/session":                            {"/api/v1/session", ""},
 	"GET /api/v1/config":                             {"/api/v1/config", ""},
 	"POST /api/v1/reload":                            {"/api/v1/reload?dry_run=true", ""},

@@ -47,6 +47,7 @@ type Server struct {
 	streams    chan struct{}        // semaphore that limits open streams
 	refusals   refusals
 	links      links
+	logouts    logouts
 	port       atomic.Int32 // port of the latest TCP listener, used if port 0 is configured
 }
 

@@ -15,9 +15,10 @@ import (
 )
 
 // session is a web page login. Its token has the form web1.EXPIRES.MODE.MAC and is signed with the
-// admin token, so no state is stored. Sessions survive an upgrade, and changing the admin token
+// admin token, so only logouts are stored. Sessions survive an upgrade, and changing the admin token
 // ends them all.
 type session struct {
+	token    string // set by verify
 	expires  time.Time
 	readOnly bool
 }
@@ -44,7 +45,7 @@ func (t Token) sign(s session) string {
 func (t Token) verify(text string, now time.Time) *session {
 	expires, rest, _ := strings.Cut(strings.TrimPrefix(text, sessionPrefix), ".")
 	millis, err := strconv.ParseInt(expires, 10, 64)
-	s := session{expires: time.UnixMilli(millis).UTC(), readOnly: strings.HasPrefix(rest, "ro.")}
+	s := session{token: text, expires: time.UnixMilli(millis).UTC(), readOnly: strings.HasPrefix(rest, "ro.")}
 	if err != nil || !t.known || !hmac.Equal([]byte(text), []byte(t.sign(s))) || !now.Before(s.expires) {
 		return nil
 	}
@@ -59,7 +60,7 @@ const viewStream = "GET " + root + "/view/stream"
 func (s *session) check(r *http.Request, pattern string) *failure {
 	const pool = root + "/pools/{pool}"
 	switch pattern {
-	case "GET " + root + "/session", "GET " + root + "/view", viewStream, "GET " + pool + "/keys/where":
+	case "GET " + root + "/session", "DELETE " + root + "/session", "GET " + root + "/view", viewStream, "GET " + pool + "/keys/where":
 		return nil
 	case "POST " + pool + "/nodes/{node}/drain", "POST " + pool + "/nodes/{node}/undrain", "PUT " + pool + "/pins", "DELETE " + pool + "/pins":
 		// Accept only this exact spelling, so that the handler cannot parse it differently.

@@ -81,7 +81,8 @@ func (d *decoder) checkPrefixes(routes []*routeDraft) {
 			related := func(o core.Pattern) bool {
 				return o.Text == bare || (o.Text != p.Text && strings.HasPrefix(o.Text, p.Text))
 			}
-			if !isDirectory || slices.ContainsFunc(r.rt.Match.Paths, related) || len(route.Captures([]core.Pattern{p})) > 0 {
+			isClosedBelow := r.answer != "" && p.Subtree != nil
+			if !isDirectory || isClosedBelow || slices.ContainsFunc(r.rt.Match.Paths, related) || len(route.Captures([]core.Pattern{p})) > 0 {
 				continue
 			}
 			if bare != "" && usesVariable(r.paths.n) { // the path may hold a secret

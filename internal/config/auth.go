@@ -2,6 +2,7 @@ package config
 
 import (
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 	"time"
@@ -28,7 +29,7 @@ type authDraft struct {
 // that can use {user}.
 func (r *routeDraft) authSetting(d *decoder) setting {
 	return setting{name: "auth", kind: "a block of settings", nested: true, ifWritten: true, read: func(v value) { r.readAuth(d, v) },
-		doc: "Lets only authenticated requests pass; see [Authentication](../guide/authentication.md). Set `users` for basic auth, or `pool` and `path` for forward auth. It applies after `allow` and the rate limits by client. Like `allow`, it covers other spellings of the route's paths."}
+		doc: "Lets only authenticated requests pass; see [Authentication](../guide/authentication.md). Set `users` for basic auth, or `pool` and `path` for forward auth. It applies after `allow` and the rate limits by client. Like `allow`, it covers other spellings of the route's paths, and the paths below them."}
 }
 
 func (r *routeDraft) readAuth(d *decoder, v value) {
@@ -49,7 +50,7 @@ func (r *routeDraft) readAuth(d *decoder, v value) {
 		}, doc: "For forward auth: the pool of the service that decides about each request. Its `fallback` pool is never used for that."}.storeIn(&at.pool)),
 		forward(d.portName(&a.Port, "Which of the `ports` of the service's nodes is called. You can leave it out if each node has only one.").storeIn(&at.port)),
 		forward(setting{name: "host", kind: "host", read: func(v value) { a.Host = d.authHost(v) },
-			doc: "For forward auth: the `Host` header that the service gets, with an optional port. Set it for a service that accepts only the site's own name, such as Vouch. The default is the pool's `tls.server_name`, or else the node's address. It is never the client's `Host`, which could select another site of the service's web server."}),
+			doc: "For forward auth: the `Host` header that the service gets, with an optional port. Set it for a service that accepts only the site's own name, such as Vouch. The default is the pool's `tls.server_name`, the name of its `dns:` or `srv:` source, or else the node's address. It is never the client's `Host`, which could select another site of the service's web server."}),
 		forward(setting{name: "path", kind: "path", read: func(v value) { a.Path = d.authPath(v) },
 			doc: "For forward auth: the path that the service gets, with an optional query. It is required, because a wrong path that responds with 200 would admit everybody. The listener's `request_headers` apply to this request, but not the route's. If the service sets cookies, the response gets `Cache-Control: private`."}.storeIn(&at.path)),
 		forward(setting{name: "copy", kind: "names of headers", read: func(v value) {
@@ -209,6 +210,35 @@ func (d *decoder) findAuthPool(f *configDraft, r *routeDraft, pools []string, re
 	}
 	a.Pool = ref
 	f.pools[ref].checkAuthPort(d, r)
+	if tls := f.pools[ref].conf.Settings.TLS; a.Host == "" && (tls == nil || tls.ServerName == "") {
+		a.Host = f.pools[ref].authHostOfSources(d, r)
+	}
+}
+
+// authHostOfSources returns the name under which DNS lists the nodes of an authentication service, or "" if the pool
+// has no such source. Those nodes are addresses, for which a web server may select a default site that admits everybody.
+func (p *poolDraft) authHostOfSources(d *decoder, r *routeDraft) string {
+	var hosts []string
+	for _, s := range p.conf.Sources {
+		name := strings.TrimSuffix(s.Name, ".")
+		switch s.Scheme {
+		case "dns":
+			hosts = append(hosts, net.JoinHostPort(name, s.Port))
+		case "srv":
+			for strings.HasPrefix(name, "_") { // as in _http._tcp.auth.internal
+				_, name, _ = strings.Cut(name, ".")
+			}
+			hosts = append(hosts, name)
+		}
+	}
+	if len(hosts) == 0 {
+		return ""
+	}
+	isOtherName := func(host string) bool { return route.WithoutPort(host) != route.WithoutPort(hosts[0]) }
+	if slices.ContainsFunc(hosts, isOtherName) {
+		d.fail(r.auth.at, CodeMissing, "write for example host: "+hosts[0]+" in auth", "pool %s has several names, so the Host for its service is unknown", p.conf.ID)
+	}
+	return hosts[0]
 }
 
 func (p *poolDraft) checkAuthPort(d *decoder, r *routeDraft) {

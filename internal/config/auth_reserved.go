@@ -27,12 +27,17 @@ func (d *decoder) reserveCopiedFields(f *configDraft) {
 	}
 	trusted := map[core.PoolID][]string{}
 	for _, r := range f.routes {
-		sources, hasAuth := copied[r.rt.PoolID]
-		if !hasAuth {
-			continue
+		names := verifiedFields(r.rt.Headers.Request)
+		for _, l := range f.listeners {
+			if len(r.listeners) == 0 || slices.ContainsFunc(r.listeners, func(ref reference) bool { return ref.name == l.conf.Name }) {
+				names = append(names, verifiedFields(l.conf.Settings.Headers.Request)...)
+			}
 		}
-		names := derivedFields(r.rt.Headers.Request, sources) // an open route may be covered by another's auth
-		if r.rt.Auth != nil {
+		sources, hasAuth := copied[r.rt.PoolID]
+		if hasAuth { // an open route may be covered by another's auth
+			names = append(names, derivedFields(r.rt.Headers.Request, sources)...)
+		}
+		if hasAuth && r.rt.Auth != nil {
 			names = slices.Concat(r.rt.Auth.Copy, names)
 			for _, l := range f.listeners {
 				names = append(names, derivedFields(l.conf.Settings.Headers.Request, sources)...)
@@ -65,8 +70,18 @@ func addReserved(list, names []string) []string {
 }
 
 // derivedFields returns the fields to which rules give a value with {user}, or with a copied field.
-func derivedFields(rules []core.HeaderRule, copied []string) (names []string) {
-	isVerified := func(op core.KeyOp) bool { return op.From == core.FromUser || forwardauth.Lists(copied, op.Field) }
+func derivedFields(rules []core.HeaderRule, copied []string) []string {
+	return fieldsWith(rules, func(op core.KeyOp) bool { return op.From == core.FromUser || forwardauth.Lists(copied, op.Field) })
+}
+
+// verifiedFields returns the fields to which rules give a value from a client certificate or a verified token.
+func verifiedFields(rules []core.HeaderRule) []string {
+	return fieldsWith(rules, func(op core.KeyOp) bool {
+		return op.From == core.FromCert || (op.From == core.FromJWT && op.Verify != nil)
+	})
+}
+
+func fieldsWith(rules []core.HeaderRule, isVerified func(core.KeyOp) bool) (names []string) {
 	isDerived := func(t core.Template) bool { return slices.ContainsFunc(t.Ops, isVerified) }
 	for _, rule := range rules {
 		if !isWrittenByRoost(rule.Name) && slices.ContainsFunc(rule.Values, isDerived) {

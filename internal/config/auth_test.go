@@ -75,7 +75,7 @@ func TestInvalidAuthIsAnError(t *testing.T) {
 	}
 }
 
-func TestUnsafeAuthGetsAWarning(t *testing.T) {
+func TestUnsafeAuthIsReported(t *testing.T) {
 	const (
 		public  = `address: ":8080"`
 		basic   = "auth: { users: users }, pool: app }"
@@ -112,8 +112,9 @@ func TestUnsafeAuthGetsAWarning(t *testing.T) {
 		{public, "{ auth: { pool: app, path: /check }, pool: app }", ""},
 	} {
 		cfg, got := parseWithUsers(t, c.listener, c.routes)
-		if cfg == nil || !strings.Contains(got, c.want) || (c.want == "" && got != "") {
-			t.Errorf("routes %s on listener { %s }: diagnostics %q, want it to load with %q", c.routes, c.listener, got, c.want)
+		isBypass := strings.Contains(c.want, "does not hold") || strings.Contains(c.want, "every path") || strings.Contains(c.want, "its policy")
+		if (cfg == nil) != isBypass || !strings.Contains(got, c.want) || (c.want == "" && got != "") {
+			t.Errorf("routes %s on listener { %s }: diagnostics %q, want %q, as an error: %t", c.routes, c.listener, got, c.want, isBypass)
 		}
 	}
 }

@@ -15,7 +15,7 @@ const (
 	CodeKind          Code = "kind"           // the wrong type of value, such as a list instead of a string
 	CodeValue         Code = "value"          // an invalid value, such as a duration, number, name or address
 	CodeRange         Code = "range"          // a value is too small or too large
-	CodeEnvironment   Code = "environment"    // ${NAME} is malformed or the variable is not set, or an OTEL_ variable cannot be used
+	CodeEnvironment   Code = "environment"    // ${NAME} is malformed or the variable is not set or empty, or an OTEL_ variable cannot be used
 	CodePattern       Code = "pattern"        // a pattern for a path or host is not valid
 	CodeKey           Code = "key"            // a route's key expression is not valid
 	CodeCapture       Code = "capture"        // a key, header or target names a capture that its route's path does not have
@@ -31,7 +31,7 @@ const (
 	CodeLoop          Code = "loop"           // a node is one of the balancer's own listeners, and requests would return to it; a warning if there are other nodes
 	CodeKeeps         Code = "keeps"          // warning: the keys of a pool's routes imply different values of keeps
 	CodeOpenRoute     Code = "open_route"     // warning: a route sends the requests of any client to all nodes
-	CodeBypass        Code = "bypass"         // warning: clients can avoid a restriction, for example with another host or through a rewrite
+	CodeBypass        Code = "bypass"         // clients can avoid a restriction, for example with another host, or through an earlier route or a rewrite
 	CodeEmptyPool     Code = "empty_pool"     // warning: a pool has no nodes, or only drained ones
 	CodeUnusedPool    Code = "unused_pool"    // warning: no route uses a pool
 	CodeIdleService   Code = "idle_service"   // warning: no listener or pool uses a service

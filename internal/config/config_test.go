@@ -48,7 +48,7 @@ func TestMinimalFileGetsAllDefaults(t *testing.T) {
 			MaxStreams: 128, MaxHead: 32 << 10, MaxFields: 100, HeadTimeout: 10 * time.Second, IdleTimeout: 620 * time.Second,
 			BodyTimeout: 30 * time.Second, SendTimeout: time.Minute, MinBodyRate: 240, HTTP2: true, Upgrades: []string{"websocket"}}}},
 		Routes: []*core.Route{rt},
-		Pools: []core.Pool{{ID: "fn", CacheByDefault: true, RoutedPorts: []string{""},
+		Pools: []core.Pool{{ID: "fn", NoAgents: true, CacheByDefault: true, RoutedPorts: []string{""},
 			Intent: core.Intent{
 				Nodes:  []core.Node{{ID: "b.internal:8080", Addr: "b.internal:8080", Weight: 1000, Sources: []core.Source{{Kind: "file"}}}},
 				Policy: core.Policy{Homes: 3, WalkFloor: 4}},

@@ -188,8 +188,8 @@ func splitAddress(address string) (host, port string) {
 	return host, port
 }
 
-// interfaceIPs returns the addresses of this machine, or none if they cannot be listed.
-func interfaceIPs() (ips []netip.Addr) {
+// InterfaceIPs returns the addresses of this machine, or none if they cannot be listed.
+func InterfaceIPs() (ips []netip.Addr) {
 	all, _ := net.InterfaceAddrs()
 	for _, a := range all {
 		if prefix, err := netip.ParsePrefix(a.String()); err == nil {
@@ -265,8 +265,11 @@ func ListenerFinder(cfg *core.Config) func(address string) string {
 	add("admin.listen", cfg.Admin.Address)
 	add("admin.metrics_listen", cfg.Admin.MetricsAddress)
 	name, _ := os.Hostname()
-	machine := newThisMachine(name, interfaceIPs)
+	machine := newThisMachine(name, InterfaceIPs)
 	return func(address string) string {
+		if path, ok := strings.CutPrefix(address, "unix:"); ok && isSameFile(path, cfg.Admin.Socket) {
+			return "admin.socket"
+		}
 		host, port := splitAddress(address)
 		for _, b := range byPort[port] {
 			if machine.reaches(host, b.host) {
@@ -275,4 +278,11 @@ func ListenerFinder(cfg *core.Config) func(address string) string {
 		}
 		return ""
 	}
+}
+
+// isSameFile reports whether two paths lead to one file, for example through the link /var/run.
+func isSameFile(a, b string) bool {
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	return a == b || (errA == nil && errB == nil && os.SameFile(infoA, infoB))
 }

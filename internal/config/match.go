@@ -28,7 +28,7 @@ func (r *routeDraft) matchSettings(d *decoder) []setting {
 			doc: "A pattern for the path. In `/r/{app}/{fn...}`, `{app}` captures one segment, and `{fn...}` the rest. `/api/*` matches `/api` and everything below it, and the segment `(r0|v3)` either word. With a list, any pattern matches. Letter case and trailing slashes matter. `/:name` and `/<name>` mean `/{name}`. A route may have 256 patterns. See [Paths](../guide/routes.md#paths)."},
 		r.matchPathRegexp(d),
 		setting{name: "methods", kind: "methods", read: func(v value) { r.readMethods(d, v) },
-			doc: "The methods that the request may have. `GET` includes `HEAD`."},
+			doc: "The methods that the request may have, in any letter case. `GET` includes `HEAD`."},
 		setting{name: "headers", kind: "values by name", nested: true, ifWritten: true, read: func(v value) {
 			r.http = append(r.http, reference{v, "headers"})
 			d.eachEntry(v, "NAME", core.MaxRouteFields, func(key, v value) { r.readField(d, key, v) })

@@ -26,7 +26,7 @@ func TestDiagnosticsOfClientConditions(t *testing.T) {
 		{web, "{ match: { client: office } }", "is not a network"},
 		{web, "{ match: { client: '::ffff:10.0.0.0/104' } }", "matches no client"},
 		{web, "{}, " + office, "never reached: routes[0]"},
-		{web, office + ", { match: { client: 10.1.2.3, path: /a }, respond: 403 }", "never reached: routes[0]"},
+		{web, office + ", { match: { client: 10.1.2.3, path: /a }, respond: 200 }", "never reached: routes[0]"},
 		{web, office + ", { match: { client: [ 10.1.2.3, 10.1.2.4, 192.0.2.7 ] }, respond: 403 }", "clients in 10.1.2.3/32 never reach"},
 
 		{local + " }", office + ", { match: { client: 10.2.0.0/16 } }", "trusted_proxies"},

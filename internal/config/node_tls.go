@@ -20,7 +20,10 @@ func (d *decoder) readNodeTLS(v value) *core.NodeTLS {
 	case d.collect != nil:
 		d.readNodeTLSSettings(v, t)
 		return nil
-	case !v.written() || isNull(v.n):
+	case !v.written():
+		return nil
+	case isNull(v.n):
+		d.failEmptyTLS(v)
 		return nil
 	case v.n.Kind == yaml.ScalarNode:
 		if on, ok := d.boolean(v); !ok || !on {

@@ -29,7 +29,7 @@ func TestMistakesInRouteActionsAreExplained(t *testing.T) {
 		`request_headers: { A: "{requestid}" }`:          "request_id",
 		`request_headers: { A: "{json:a}" }`:             "error: a header cannot use",
 		`request_headers: { A: $remote_addr }`:           `write "{client_ip}"`,
-		`request_headers: { A: "{jwt:sub}" }`:            "warning: the JWT is not verified",
+		`request_headers: { A: "{jwt:sub}" }`:            "error: the JWT is not verified",
 		`response_headers: { Vary: [ Accept, Origin ] }`: "warning: this value is never used",
 		`gzip: on`: "write compress: true", `root: /srv`: "does not serve folders", `cache: on`: "does not cache",
 		`stripPrefix: /a`: "rewrite: /*", `backup: b`: "fallback: POOL", `balance: source`: "key: none",

@@ -80,10 +80,18 @@ func (d *decoder) root(v value) *configDraft {
 			doc: "What is logged, and where. Messages for operators go to stderr."},
 		setting{name: "tracing", kind: "off, on, a URL, or a block of settings", nested: true, read: func(v value) { d.readTracing(v, &f.cfg.Tracing) },
 			doc: "Sends spans of HTTP requests to an OpenTelemetry collector; see [Traces](../guide/operating.md#traces). Off by default. Settings that you leave out, or all of them with `on`, come from the `OTEL_` environment variables. `OTEL_SDK_DISABLED` and `OTEL_TRACES_EXPORTER=none` turn tracing off. The variables alone never turn it on, because platforms set them for all processes."},
-		setting{name: "tls", kind: "a block of settings", nested: true, read: func(v value) { f.tlsAt = v; d.readTLS(v, &f.tls) },
+		setting{name: "tls", kind: "a block of settings", nested: true, read: func(v value) { f.readSharedTLS(d, v) },
 			doc: "Certificates for the listeners that have `tls: true`."},
 	)
 	return f
+}
+
+func (f *configDraft) readSharedTLS(d *decoder, v value) {
+	f.tlsAt = v
+	if d.collect == nil && v.written() && isNull(v.n) {
+		d.fail(v, CodeMissing, "add acme or certificates, and write tls: true in a listener; or leave tls out", "tls has no value")
+	}
+	d.readTLS(v, &f.tls)
 }
 
 func (f *configDraft) readLog(d *decoder, v value) {

@@ -16,6 +16,16 @@ import (
 // maxSources limits the node sources of a pool, because each is queried separately.
 const maxSources = 64
 
+// readAgents reports whether an entry of nodes is the word that admits the nodes of agents.
+func (p *poolDraft) readAgents(v value, text string) bool {
+	if !isOneOf(strings.Trim(text, spaces), "agents") {
+		return false
+	}
+	p.listsAgents = true
+	v.setEffective("agents")
+	return true
+}
+
 // readSource reads an entry of nodes that names a node source. It reports whether text is a node
 // source, valid or not.
 func (p *poolDraft) readSource(d *decoder, v value, text string) bool {

@@ -48,6 +48,8 @@ type Announcer struct {
 	Member    Member
 	Reachable bool // the member is reachable; if not, Services are its last announcements
 	Services  []Announcement
+	// OfBalancers holds those addresses of Services that could lead to a balancer's machine, if the member is on another.
+	OfBalancers []string
 }
 
 // AnnounceRule allows agents to announce certain domains.

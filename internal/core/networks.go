@@ -55,3 +55,20 @@ func (s Networks) Covers(other Networks) bool {
 		return at < 0 || s[at].Bits() > p.Bits()
 	})
 }
+
+// PrivateNetworks returns the addresses that no host on the internet has: loopback, link-local and private
+// networks, and the shared range of RFC 6598, which Tailscale and Kubernetes clusters use.
+func PrivateNetworks() Networks {
+	var list []netip.Prefix
+	for _, text := range []string{"10.0.0.0/8", "100.64.0.0/10", "127.0.0.0/8", "169.254.0.0/16", "172.16.0.0/12", "192.168.0.0/16", "::1/128", "fc00::/7", "fe80::/10"} {
+		list = append(list, netip.MustParsePrefix(text))
+	}
+	return NetworksOf(list...)
+}
+
+// IsPublic reports whether a is a unicast address outside of [PrivateNetworks]. It does not allocate.
+func IsPublic(a netip.Addr) bool {
+	a = a.Unmap()
+	shared := netip.PrefixFrom(netip.AddrFrom4([4]byte{100, 64}), 10)
+	return a.IsGlobalUnicast() && !a.IsPrivate() && !shared.Contains(a)
+}

@@ -25,17 +25,23 @@ func (all *RuleErrors) refuseAuth(l *core.Listener, rendersBasic bool) {
 	}
 }
 
-// withReservedRules returns a copy of cfg in which header rules remove the Reserved fields of each route.
+// withReservedRules returns a copy of cfg in which header rules remove the Reserved fields of each route. On a
+// listener with restrictions, they also remove the fields that name another path.
 func withReservedRules(cfg *core.Config) *core.Config {
 	result := *cfg
 	result.Listeners = slices.Clone(cfg.Listeners)
 	for i := range result.Listeners {
 		l := &result.Listeners[i]
 		l.Routes = slices.Clone(l.Routes)
+		for _, name := range [...]string{"X-Rewrite-URL", "X-Original-URL"} {
+			rules := l.Settings.Headers.Request
+			if slices.ContainsFunc(l.Routes, route.Restricts) && !redirectsAll(l) && !replacesField(rules, name) {
+				l.Settings.Headers.Request = slices.Concat([]core.HeaderRule{{Name: name}}, rules)
+			}
+		}
 		for j, r := range l.Routes {
 			for _, name := range r.Reserved {
-				replaces := func(rule core.HeaderRule) bool { return !rule.Append && route.SameField(rule.Name, name) }
-				if !slices.ContainsFunc(slices.Concat(l.Settings.Headers.Request, r.Headers.Request), replaces) {
+				if !replacesField(l.Settings.Headers.Request, name) && !replacesField(r.Headers.Request, name) {
 					edited := *l.Routes[j]
 					edited.Headers.Request = slices.Concat([]core.HeaderRule{{Name: name}}, edited.Headers.Request)
 					l.Routes[j] = &edited
@@ -44,4 +50,8 @@ func withReservedRules(cfg *core.Config) *core.Config {
 		}
 	}
 	return &result
+}
+
+func replacesField(rules []core.HeaderRule, name string) bool {
+	return slices.ContainsFunc(rules, func(rule core.HeaderRule) bool { return !rule.Append && route.SameField(rule.Name, name) })
 }

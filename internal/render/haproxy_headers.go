@@ -13,8 +13,12 @@ import (
 // saveFacts stores the parts of a request that rules need after its headers have been changed, or
 // in the response.
 func (h *haproxy) saveFacts(l *core.Listener) {
-	if valuesUse(l, core.FromClientIP) || slices.ContainsFunc(l.Routes, func(r *core.Route) bool { return r.Allow != nil || r.Match.Clients != nil }) {
+	checksClients := slices.ContainsFunc(l.Routes, func(r *core.Route) bool { return r.Allow != nil || r.Match.Clients != nil })
+	if checksClients || valuesUse(l, core.FromClientIP) {
 		h.findClient(l)
+	}
+	if checksClients {
+		h.findNames()
 	}
 	if valuesUse(l, core.FromScheme) || hasRoutesBeforeRedirect(l) {
 		h.line("\thttp-request set-var(txn.roost_scheme) ssl_fc,iif(https,http)")

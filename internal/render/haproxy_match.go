@@ -52,9 +52,9 @@ func (h *haproxy) match(l *core.Listener, number int, strict bool) (m haproxyMat
 	}
 	if len(r.Match.Methods) > 0 {
 		for _, method := range r.Match.Methods {
-			b.line("\tacl method_%d method -- %s", number, method)
+			b.line("\tacl method_%d method -i -m str -- %s", number, method)
 			if method == "GET" {
-				b.line("\tacl method_%d method HEAD", number)
+				b.line("\tacl method_%d method -i -m str HEAD", number)
 			}
 		}
 		m.rest += fmt.Sprintf(" method_%d", number)
@@ -91,13 +91,13 @@ func (h *haproxy) clientACL(b *writer, l *core.Listener, number int) {
 	if r.Match.Clients.Contains(netip.MustParseAddr("::ffff:0.0.0.0")) && !r.Match.Clients.Covers(allIPv4) {
 		h.broken.add(l, r, matchClient, "HAProxy finds IPv4 clients in an IPv6 network such as ::/0; write 2000::/3 for all public IPv6 addresses")
 	}
-	networkACL(b, fmt.Sprintf("client_%d", number), r.Match.Clients)
+	networkACL(b, fmt.Sprintf("client_%d", number), clientVariable, r.Match.Clients)
 }
 
-// networkACL defines an ACL for the clients in networks.
-func networkACL(b *writer, name string, networks core.Networks) {
+// networkACL defines an ACL for the requests whose variable has an address in networks.
+func networkACL(b *writer, name, variable string, networks core.Networks) {
 	for some := range slices.Chunk(networks, 32) { // a line has at most 64 words
-		b.line("\tacl %s var(txn.roost_from) -m ip -- %s", name, strings.Trim(fmt.Sprint(some), "[]"))
+		b.line("\tacl %s var(%s) -m ip -- %s", name, variable, strings.Trim(fmt.Sprint(some), "[]"))
 	}
 }
 

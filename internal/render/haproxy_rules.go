@@ -19,6 +19,9 @@ const (
 	isNotClear = " { var(txn.roost_scheme) -m str https }"
 )
 
+// clientVariable holds the result of findClient.
+const clientVariable = "txn.roost_from"
+
 func routedTo(number int) string { return fmt.Sprintf(" { var(txn.roost_route) -m int %d }", number) }
 
 // maxHops is the longest chain of trusted proxies that is followed. HAProxy has no loops, and finds
@@ -90,6 +93,11 @@ func (h *haproxy) guard(l *core.Listener, number int, m *haproxyMatch) {
 	if r.Reply == nil || r.Reply.Status < 400 {
 		rule += " !" + h.allowList(l, r)
 	}
+	h.whenResembles(rule, exprs)
+}
+
+// whenResembles writes a rule with a further condition for each result of resemblingPaths.
+func (h *haproxy) whenResembles(rule string, exprs []string) {
 	if exprs == nil {
 		h.line("%s", rule)
 	}
@@ -114,7 +122,10 @@ func (h *haproxy) allowList(l *core.Listener, r *core.Route) string {
 	if h.allowLists[networks] == "" {
 		name := fmt.Sprintf("allowed_%d", len(h.allowLists)+1)
 		h.allowLists[networks] = name
-		networkACL(&h.writer, name, r.Allow)
+		networkACL(&h.writer, name+"_client", clientVariable, r.Allow)
+		names := admitsNames(&h.writer, name, l, r.Allow)
+		h.line("\thttp-request set-var(txn.roost_%s) int(1) if %[1]s_client%s", name, names)
+		h.line("\tacl %s var(txn.roost_%[1]s) -m found", name)
 	}
 	return h.allowLists[networks]
 }
@@ -138,6 +149,13 @@ func (h *haproxy) answer(l *core.Listener, number int, r *core.Route) {
 	if r.Allow != nil {
 		allowed := h.allowList(l, r)
 		h.line("\thttp-request return status 403 if%s !%s", when, allowed)
+	}
+	if r.Match.Clients != nil && (r.Reply == nil || r.Reply.Status < 400) {
+		name := fmt.Sprintf("client_%d", number)
+		networkACL(&h.writer, name+"_private", clientVariable, core.PrivateNetworks())
+		for acl := range strings.FieldsSeq(admitsNames(&h.writer, name, l, r.Match.Clients)) {
+			h.line("\thttp-request return status 403 if%s %s_private !%s", when, name, acl)
+		}
 	}
 	reply := r.Reply
 	switch {

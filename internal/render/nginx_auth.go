@@ -36,9 +36,9 @@ func (n *nginx) requirePassword(r *core.Route) string {
 	return fmt.Sprintf(`set $roost_realm "%s"; set $roost_users "%s";`, realm, r.Auth.Users)
 }
 
-// authGuard returns the directives that require r's password for the paths that match one of exprs, or
-// for all if there are none. nginx checks only one file, so it rejects a request that needs two.
-func (n *nginx) authGuard(l *core.Listener, r *core.Route, exprs []string) string {
+// authGuard returns the directives that require r's password if the variable subject matches one of exprs, or
+// always if there are none. nginx checks only one file, so it rejects a request that needs two.
+func (n *nginx) authGuard(l *core.Listener, r *core.Route, subject string, exprs []string) string {
 	action := n.requirePassword(r)
 	if isClearOnly(l) && !r.NamesListener {
 		action = httpsRedirect(l)
@@ -50,7 +50,7 @@ func (n *nginx) authGuard(l *core.Listener, r *core.Route, exprs []string) strin
 		b.line("\t%s", action)
 	}
 	for _, expr := range exprs {
-		b.line("\tif ($request_uri ~ \"^%s\") { %s }", expr, action)
+		b.line("\tif (%s ~ \"^%s\") { %s }", subject, expr, action)
 	}
 	b.line("\tif ($roost_earlier = \"\") { set $roost_earlier $roost_users; }")
 	b.line("\tif ($roost_earlier != $roost_users) { return 400; }")

@@ -20,6 +20,30 @@ type nginxRoute struct {
 	guard   string
 	refusal string // the internal location to which guard sends requests, if it needs one
 	exempt  string // skips the guards of later routes; "" if the location is not exactly the route
+
+	// These check the result of the route's rewrite; see rewritten.go.
+	findRewritten string
+	afterRewrite  []rewriteStep
+}
+
+// rewriteStep holds the directives by which the route with the given index checks a rewritten path.
+type rewriteStep struct {
+	index      int
+	directives string
+}
+
+// guardIn returns the guard of r in a server whose routes have the given indexes, which ascend.
+func (r *nginxRoute) guardIn(indexes []int) string {
+	var steps strings.Builder
+	for _, step := range r.afterRewrite {
+		if _, found := slices.BinarySearch(indexes, step.index); found {
+			steps.WriteString(step.directives)
+		}
+	}
+	if steps.Len() == 0 || r.findRewritten == "" {
+		return r.guard
+	}
+	return r.guard + r.findRewritten + steps.String()
 }
 
 const skipGuards = "\tbreak;\n"
@@ -29,8 +53,8 @@ func (n *nginx) writeGuards(routes []nginxRoute, indexes []int) {
 	var exemptions, refusals strings.Builder
 	for _, i := range indexes {
 		r := &routes[i]
-		if r.guard != "" {
-			n.servers.WriteString(exemptions.String() + r.guard)
+		if guard := r.guardIn(indexes); guard != "" {
+			n.servers.WriteString(exemptions.String() + guard)
 			exemptions.Reset()
 			refusals.WriteString(r.refusal)
 		}
@@ -89,7 +113,7 @@ func (n *nginx) route(l *core.Listener, index int) (out nginxRoute) {
 		return out
 	}
 	if hasBasicAuth(r) {
-		out.guard = n.authGuard(l, r, exprs) + out.guard
+		out.guard = n.authGuard(l, r, "$request_uri", exprs) + out.guard
 	}
 	if !route.MayRefuse(r) {
 		return out
@@ -112,24 +136,32 @@ func (n *nginx) route(l *core.Listener, index int) (out nginxRoute) {
 		out.location = ""
 		out.exempt = ""
 	}
-	subject := "$request_uri"
+	if exprs == nil && refused == "" {
+		out.exempt = skipGuards // no request gets further
+	}
+	out.guard = b.String() + refuseResembling("$request_uri", exprs, refused, action) + out.guard
+	return out
+}
+
+// refuseResembling returns the directives that take an action if the variable subject matches one of the results of
+// resemblingPaths. If the variable refused is given, it must be 1 too.
+func refuseResembling(subject string, exprs []string, refused, action string) string {
+	b := &writer{}
 	prefix := "^"
 	switch {
 	case exprs == nil && refused == "":
-		b.line("\t%s", action)
-		out.exempt = skipGuards // no request gets further
+		b.line("	%s", action)
 	case exprs == nil:
-		b.line("\tif (%s) { %s }", refused, action)
+		b.line("	if (%s) { %s }", refused, action)
 	case refused != "":
-		b.line("\tset $roost_guarded %s$request_uri;", refused)
+		b.line("	set $roost_guarded %s%s;", refused, subject)
 		subject = "$roost_guarded"
 		prefix = "^1"
 	}
 	for _, expr := range exprs {
-		b.line("\tif (%s ~ \"%s%s\") { %s }", subject, prefix, expr, action)
+		b.line("	if (%s ~ \"%s%s\") { %s }", subject, prefix, expr, action)
 	}
-	out.guard = b.String() + out.guard
-	return out
+	return b.String()
 }
 
 // isClientBlock reports whether r refuses some clients, and has no other condition than host and path.
@@ -165,7 +197,8 @@ func isClearOnly(l *core.Listener) bool {
 
 // outside returns a variable that is 1 for the clients that r does not allow, and otherwise 0.
 func (n *nginx) outside(l *core.Listener, r *core.Route) string {
-	return n.clientVariable(l, r, "allow", r.Allow, 0)
+	client := n.clientVariable(l, r, "allow", r.Allow, 0)
+	return n.variable("map "+client+n.namesStranger(l, r.Allow), "\tdefault 1;\n\t0000 0;\n")
 }
 
 // clientVariable returns a variable for a setting of r. It has the value inside, 0 or 1, for the clients in
@@ -186,14 +219,19 @@ func (n *nginx) clientVariable(l *core.Listener, r *core.Route, setting string, 
 		fmt.Fprintf(&b, "\t%s %d;\n", from, inside)
 	}
 	if strings.HasPrefix(l.Address, "unix:") { // geo uses this address for clients without one
-		fmt.Fprintf(&b, "\t255.255.255.255/32 %d;\n", 1-inside)
+		fmt.Fprintf(&b, "\t255.255.255.255 %d;\n", 1-inside)
 	}
-	if n.allowLists[b.String()] == "" {
+	return n.variable("geo", b.String())
+}
+
+// variable returns the variable of a geo or map block with the given start and entries, and writes the block on first use.
+func (n *nginx) variable(start, entries string) string {
+	if n.allowLists[start+entries] == "" {
 		name := fmt.Sprintf("$roost_refused_%d", len(n.allowLists)+1)
-		n.allowLists[b.String()] = name
-		n.servers.line("geo %s {\n%s}", name, &b)
+		n.allowLists[start+entries] = name
+		n.servers.line("%s %s {\n%s}", start, name, entries)
 	}
-	return n.allowLists[b.String()]
+	return n.allowLists[start+entries]
 }
 
 // reply writes the response of a route without a pool.
@@ -240,9 +278,17 @@ func (n *nginx) addSlash(b *writer, r *core.Route) {
 // target writes the directive that takes the raw path apart, and returns the text of t.
 func (n *nginx) target(b *writer, t *target) string {
 	if len(t.match.Paths) > 0 {
-		expr := t.source(func(segment int, expr string) string { return fmt.Sprintf("(?<roost_raw_%d>%s)", segment, expr) })
-		b.line("\t\tif ($request_uri !~ \"%s\") { return 400; }", expr)
+		b.line("\t\tif ($request_uri !~ \"%s\") { return 400; }", nginxSource(t))
 	}
+	return n.targetText(t) + "$is_args$args"
+}
+
+// nginxSource returns an expression that captures the parts of the raw path for targetText.
+func nginxSource(t *target) string {
+	return t.source(func(segment int, expr string) string { return fmt.Sprintf("(?<roost_raw_%d>%s)", segment, expr) })
+}
+
+func (n *nginx) targetText(t *target) string {
 	return t.text(func(p targetPart) string {
 		if p.from == core.FromCapture || p.from == core.FromRest {
 			return fmt.Sprintf("${roost_raw_%d}", p.segment)
@@ -252,5 +298,5 @@ func (n *nginx) target(b *writer, t *target) string {
 		}
 		variable := map[core.KeySource]string{core.FromScheme: n.scheme, core.FromHost: "${host}"}
 		return cmp.Or(variable[p.from], p.text)
-	}) + "$is_args$args"
+	})
 }

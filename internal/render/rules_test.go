@@ -147,13 +147,33 @@ func TestUnsupportedRouteSettingsAreNoted(t *testing.T) {
 	}
 }
 
-func TestRewriteToARestrictedPathIsNoted(t *testing.T) {
+func TestOnlyARewriteThatMayLeadToARestrictedPathGetsASecondGuard(t *testing.T) {
 	for rewrite, want := range map[string]bool{"/*": true, "/admin/x/*": true, "/admin": true, "/shop/*": false, "/shop": false} {
 		cfg := withRule(t, "", "match: { path: /admin/* }, allow: 10.0.0.0/8, pool: app }, { match: { path: /push/* }, pool: app, rewrite: "+rewrite)
 		for program, write := range programs {
-			notes := strings.Join(write(cfg).Notes, "\n")
-			if strings.Contains(notes, "its rewrite may lead to paths of route r,") != want {
-				t.Errorf("%s with rewrite %s: notes %q, want a note on reaching route r: %t", program, rewrite, notes, want)
+			text := write(cfg).Text
+			if got := strings.Contains(string(text), "$roost_rewritten") || strings.Contains(string(text), "the results of this rewrite"); got != want {
+				t.Errorf("%s with rewrite %s: the new path is checked: %t, want %t", program, rewrite, got, want)
+			}
+			accepts(t, program, text)
+		}
+	}
+}
+
+func TestBothProgramsAcceptAnAllowListOnAUnixSocket(t *testing.T) {
+	cfg := withRule(t, "", "allow: 10.0.0.0/8, pool: app")
+	cfg.Listeners[0].Address = "unix:/tmp/roost-test.sock"
+	for program, write := range programs {
+		accepts(t, program, write(cfg).Text)
+	}
+}
+
+func TestFileWithACredentialIsMarked(t *testing.T) {
+	t.Setenv("ORIGIN", "a%b")
+	for rule, want := range map[string]bool{`X-Origin: "${ORIGIN}"`: true, "Authorization: Bearer abc": true, `Authorization: ""`: false, "X-Site: shop": false} {
+		for program, write := range programs {
+			if got := write(withRule(t, "", "pool: app, request_headers: { "+rule+" }")).HasSecrets; got != want {
+				t.Errorf("%s with the header rule %s: HasSecrets = %t, want %t", program, rule, got, want)
 			}
 		}
 	}

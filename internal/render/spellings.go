@@ -45,7 +45,7 @@ func resemblingPaths(m *core.Match) (exprs []string, ok bool) {
 	var byPosition, inOrder string
 	ambiguous := dotSegment + "|" + suffix
 	end := separator + "*+" + pathEnd
-	for _, s := range pathOf(m).Segments {
+	for _, s := range m.Paths[0].Covered() {
 		switch {
 		case s.Rest:
 			end = segmentEnd

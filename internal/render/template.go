@@ -120,6 +120,7 @@ func fromTemplate(r *core.Render, cfg *core.Config, m Machine) (*Output, error) 
 		return nil, err
 	}
 	out.Text = text.buffer.Bytes()
+	out.HasSecrets = hasSecrets(out.Text, cfg)
 	out.Mark = fmt.Sprintf("%x", sha256.Sum256(out.Text)) + m.TLSVersion
 	if bytes.Contains(out.Text, []byte(markPlaceholder)) {
 		out.setMark(out.Text, m.TLSVersion)

@@ -3,12 +3,14 @@ package serve
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"net"
 	"slices"
 	"sync/atomic"
 
 	"roost/internal/admin"
 	"roost/internal/core"
+	"roost/internal/machine/atomicfile"
 	"roost/internal/machine/listen"
 )
 
@@ -120,4 +122,10 @@ func closeAdmin(listeners []*adminListener) {
 		<-l.socket.Closed
 		l.tls.Close()
 	}
+}
+
+func logoutsFile(cfg *core.Config, log *slog.Logger) *atomicfile.State {
+	return &atomicfile.State{Dir: cfg.State, Name: "logouts", Log: log,
+		LoadFailed: "cannot read the ended logins of the web page; remove admin.token and reload to end all",
+		SaveFailed: "cannot save the ended logins of the web page; they are valid again after a restart"}
 }

@@ -76,6 +76,7 @@ func openWaitingAdmin(g *group, cfg *core.Config, o Options, log *slog.Logger, s
 	}
 	started := time.Now()
 	server := admin.New(admin.Options{Settings: func() core.Admin { return cfg.Admin }, Token: func() admin.Token { return token }, Log: log,
+		Logouts: logoutsFile(cfg, log),
 		Stop: func(context.Context) (api.Stop, error) {
 			stop()
 			return api.Stop{PID: os.Getpid(), Started: started, Systemd: systemd.Manages()}, nil

@@ -21,7 +21,7 @@ type Screen struct {
 	Service  core.ServiceID
 	Overview bool
 
-	HideOutput bool // omit the output of a service; set by the server
+	HideOutput bool // omit the output of programs; set by the server
 }
 
 // View is one balancer's live view of a pool, of a local service, or of all its parts, as drawn by

@@ -19,6 +19,11 @@ func (s *report) noteCovering(rt *core.Route) {
 		s.note("route %s rewrites the request to %s, which route %s restricts", own.Name, target, rt.Name)
 		return
 	}
+	if route.IsBelow(&rt.Match, r.Path) {
+		s.a.Resembles = s.a.Resembles || rt.Name == s.a.Route
+		s.note("the path lies below one that route %s restricts", rt.Name)
+		return
+	}
 	if rt.Name == s.a.Route {
 		s.a.Resembles = true
 		s.note("the path does not match the route as it is written, but a node could read it as one that the route restricts")

@@ -42,12 +42,12 @@ func (s *report) describeRoute(rt, given *core.Route) {
 		a.BeforeRedirect = true
 		s.note("the route names the listener, so it comes before the redirect to HTTPS")
 	}
-	refuses := route.Refuses(rt, x.Request.Client)
+	refuses := route.Refuses(rt, &x.Request)
 	if x.Request.Covered && refuses {
 		s.noteCovering(rt)
 	}
-	if rt.Allow != nil {
-		a.Allowed = new(route.Allows(rt, x.Request.Client))
+	if rt.Allow != nil || route.RelaysStranger(rt, &x.Request) {
+		a.Allowed = new(route.Allows(rt, &x.Request))
 		if !*a.Allowed {
 			return
 		}
@@ -177,7 +177,7 @@ func (s *report) headerChanges(ofListener, ofRoute []core.HeaderRule, caching ro
 		default:
 			c.Action = "remove"
 		}
-		c.Hidden = written && route.IsSecretField(rule.Name)
+		c.Hidden = written && route.IsSecretName(rule.Name)
 		if !c.Hidden {
 			c.Value = value
 		}

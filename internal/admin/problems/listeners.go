@@ -71,6 +71,9 @@ func (f *finder) refusals(listener core.Subject, code string, n, requests uint64
 	case code == "key_missing":
 		f.warnf(code, listener, "%s, because they have no key", refused).
 			fix("%s", f.withAccessLog("Find them in the access log, and try one with 'roost explain'."))
+	case code == "trusted_proxies_missing":
+		f.warnf("requests_refused", listener, "%s, because they name a client that is not allowed, and their proxy is not trusted", refused).
+			fix("Add your proxy to the listener's trusted_proxies. The log has its address.")
 	case isNotHTTP(code):
 		f.warnf("requests_refused", listener, "%s with the error %s, because they are not HTTP", refused, code).
 			fix("If the clients use MQTT or another protocol, write protocol: tcp in the listener. If they use TLS or send a PROXY header, set its tls or proxy_protocol.")

@@ -73,8 +73,12 @@ $("pool").onchange = event => choosePool(event.target.value);
 $("find").onclick = find;
 $("help").onclick = help;
 $("login").onsubmit = logInByToken;
-$("logout").onclick = () => {
+$("logout").onclick = async () => {
+  const ended = request("DELETE", "/session", { signal: AbortSignal.timeout(5000) });
   logOut();
+  await ended.catch(error => {
+    if (error.status !== 401) tab.notice = `This tab is logged out, but its login stays valid until it expires: ${error.message}.`;
+  });
   location.reload(); // removes all displayed data from the document
 };
 

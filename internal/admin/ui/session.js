@@ -51,7 +51,8 @@ async function openLocation() {
     }
   }
   if (tab.token) follow();
-  else logOut();
+  else logOut(tab.notice);
+  delete tab.notice;
 }
 
 async function logInByToken(event) {
@@ -103,7 +104,7 @@ async function follow() {
       });
     } catch (error) {
       if (signal.aborted) return;
-      if (error.status === 401) return logOut("This login has expired, or the admin token has changed.");
+      if (error.status === 401) return logOut("This login has expired or was logged out, or the admin token has changed.");
       if (error.status === 404 && chosenScreen && chosenScreen !== OVERVIEW) {
         toast(`Returned to the first screen: ${error.message}.`);
         return redirect("");

@@ -150,6 +150,24 @@ func TestServiceScreenShowsWakeUpAndOutput(t *testing.T) {
 	})
 }
 
+func TestReadOnlyViewQuotesNoOutputOfAProgram(t *testing.T) {
+	inWorld(t, 0, 1, func(t *testing.T, w *world) {
+		failure := "exited with status 1" + core.OutputMark + `Error: "hunter2" is the wrong \ password`
+		w.status.Services = []core.ServiceStatus{{ID: "shop", State: "paused", Refusing: true, Problem: failure}}
+		w.status.Problems = []core.Problem{{Code: "service_failing", Severity: "error", Subject: core.Subject{Kind: "service", Name: "shop"}, Text: failure}}
+		w.events = []api.Event{{Level: "warn", Message: "shop: " + failure, Tag: api.EventTag{Service: "shop"}}}
+		for _, screen := range []api.Screen{{Service: "shop"}, {Overview: true}, {}} {
+			for _, readOnly := range []bool{true, false} {
+				screen.HideOutput = readOnly
+				text, _ := json.Marshal(w.show(screen))
+				if strings.Contains(string(text), "hunter2") == readOnly || !strings.Contains(string(text), "exited with status 1") {
+					t.Errorf("view of %+v = %s, want the failure, and its output only without HideOutput", screen, text)
+				}
+			}
+		}
+	})
+}
+
 func TestRefusingServiceShowsTheStartOfItsProblem(t *testing.T) {
 	inWorld(t, 0, 1, func(t *testing.T, w *world) {
 		w.status.Services = []core.ServiceStatus{{ID: "shop", State: "stopped", Refusing: true, Problem: "exited with status 1"}}

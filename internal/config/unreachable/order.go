@@ -1,4 +1,4 @@
-// Package unreachable finds routes that earlier routes make unreachable.
+// Package unreachable finds routes that earlier routes make unreachable, in whole (Order) or in part (Rivals).
 //
 // A route covers another only if the other has all of its features, such as a host, a literal segment
 // or a required header. Order therefore files each route in a trie under its features, and compares a
@@ -138,9 +138,9 @@ func (o *Order) BeforePart(i int, host string, m *core.Match) []int {
 	return o.covering(0, i, host, m, o.pathFeatures[i])
 }
 
-// From is like Before, for all routes from the index from on.
-func (o *Order) From(from, i int, host string) []int {
-	return o.covering(from, len(o.routes), host, &o.routes[i].Match, o.pathFeatures[i])
+// From is like Before, for the requests of m and all routes from the index from on.
+func (o *Order) From(from int, host string, m *core.Match) []int {
+	return o.covering(from, len(o.routes), host, m, o.offeredByPaths(m))
 }
 
 // First returns the first route that matches all requests that m matches, or nil. If m has several
@@ -162,7 +162,7 @@ func (o *Order) covering(from, limit int, host string, m *core.Match, pathFeatur
 	if from >= limit {
 		return nil
 	}
-	hosts := coveringHosts(host)
+	hosts := CoveringHosts(host)
 	for _, list := range o.appendLists(nil, 0, o.offered(hosts, m, pathFeatures)) {
 		skip, _ := slices.BinarySearch(list, from)
 		for _, j := range list[skip:] {
@@ -180,8 +180,8 @@ func (o *Order) covering(from, limit int, host string, m *core.Match, pathFeatur
 	return slices.Compact(found)
 }
 
-// coveringHosts returns host and the wildcards that cover it.
-func coveringHosts(host string) (hosts []string) {
+// CoveringHosts returns host and the wildcards that cover it.
+func CoveringHosts(host string) (hosts []string) {
 	for more := true; more; {
 		hosts = append(hosts, host)
 		_, host, more = strings.Cut(strings.TrimPrefix(host, "*."), ".")

@@ -55,7 +55,7 @@ func TestOrderAgreesWithComparingAllRoutes(t *testing.T) {
 					first = other
 				}
 			}
-			got := order.From(from, i, host)
+			got := order.From(from, host, &rt.Match)
 			hasKind := map[int]bool{}
 			required := slices.DeleteFunc(slices.Clone(want), func(j int) bool {
 				isOptional := hasKind[kinds[j]] && !slices.Contains(got, j)
@@ -124,7 +124,7 @@ func TestOrderComparesARouteWithFewOthers(t *testing.T) {
 		for i, rt := range routes {
 			for _, host := range append([]string{""}, rt.Match.Hosts...) {
 				searches++
-				for _, list := range order.appendLists(nil, 0, order.offered(coveringHosts(host), &rt.Match, order.pathFeatures[i])) {
+				for _, list := range order.appendLists(nil, 0, order.offered(CoveringHosts(host), &rt.Match, order.pathFeatures[i])) {
 					compared += len(list)
 				}
 			}

@@ -191,6 +191,8 @@ func (d *decision) problem(o offer) string {
 		return fmt.Sprintf("%.60q is not a unicast IP address with a port", o.Addr)
 	case ip.IsLoopback() && !agent.Addr().IsLoopback():
 		return o.Addr + " is a loopback address, which would point at each balancer's own machine"
+	case slices.Contains(o.from.OfBalancers, o.Addr):
+		return o.Addr + " is on a balancer's machine, but the agent is not; write the address of the service's machine, or run the agent there"
 	}
 	return d.checker.Check(o.Announcement)
 }

@@ -21,8 +21,13 @@ const announceTimeout = time.Minute
 // reportAnnouncers emits an Announced action if the announcements have changed.
 func (w *World) reportAnnouncers(now mono.Time) {
 	all := w.cluster.announcers(now)
+	if len(all) > 0 {
+		w.updateOwnHosts()
+		w.cluster.markBalancerAddresses(all)
+	}
 	same := func(a, b core.Announcer) bool {
-		return a.Member == b.Member && a.Reachable == b.Reachable && len(a.Services) == len(b.Services) && &a.Services[0] == &b.Services[0]
+		return a.Member == b.Member && a.Reachable == b.Reachable && len(a.Services) == len(b.Services) && &a.Services[0] == &b.Services[0] &&
+			slices.Equal(a.OfBalancers, b.OfBalancers)
 	}
 	if !slices.EqualFunc(all, w.announcers, same) {
 		w.announcers = all

@@ -68,7 +68,7 @@ func TestAnAnnouncedPoolTakesNoNodesFromOthers(t *testing.T) {
 	nodes := []core.Node{{ID: "stranger", Addr: "10.9.9.9:80", Weight: core.WeightOne, Sources: []core.Source{{Kind: "file"}}}}
 	w := NewWorld(Origin{Self: self})
 	snap, _ := steps(t, w, Configured{cfg}, MembersChanged{[]core.Member{self, app}},
-		PeerMessage{app, Lists{Pools: []PoolList{{id, core.Intent{Nodes: nodes}}}, Listings: []core.Listing{{Pool: id, Nodes: nodes}, {Pool: "typo", Nodes: nodes}}}},
+		PeerMessage{app, Lists{Pools: []PoolList{{ID: id, Intent: core.Intent{Nodes: nodes}}}, Listings: []core.Listing{{Pool: id, Nodes: nodes}, {Pool: "typo", Nodes: nodes}}}},
 		Edited{&core.Edits{Pools: map[core.PoolID]core.PoolEdits{id: {Nodes: nodes}}}})
 	if len(snap.Pools[0].Nodes) != 2 {
 		t.Errorf("the announced pool has the nodes %+v, want only the 2 configured ones", snap.Pools[0].Nodes)

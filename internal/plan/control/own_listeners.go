@@ -20,8 +20,8 @@ import (
 // node's address arrives, or returns "".
 type ListenerFinder func(cfg *core.Config) func(address string) string
 
-// maxListenerNotes limits the notes per pool about nodes that are listeners.
-const maxListenerNotes = 10
+// maxLeftOutNotes limits the notes per pool about nodes that are left out.
+const maxLeftOutNotes = 10
 
 // findOwnListeners returns the names of this balancer's listeners, by listed address.
 func (w *World) findOwnListeners(cfg *core.Config, listings []core.Listing) map[string]string {
@@ -66,12 +66,12 @@ func (c *clusterState) withoutListeners(cfg *core.Config, listings []core.Listin
 	for address, name := range own {
 		listeners[address] = "this balancer's own listener " + name
 	}
+	notes := map[core.PoolID][]string{}
 	if len(listeners) == 0 {
-		return listings, nil
+		return listings, notes
 	}
 	kept := slices.Clone(listings)
 	pools := poolsWithPorts(cfg)
-	notes := map[core.PoolID][]string{}
 	for i, l := range listings {
 		if isConfigured(l) {
 			continue
@@ -82,7 +82,7 @@ func (c *clusterState) withoutListeners(cfg *core.Config, listings []core.Listin
 					continue
 				}
 				note := fmt.Sprintf("node %q from %s is left out: %s is %s, so requests could loop", n.ID, l.Source.Kind, address, listeners[address])
-				if len(notes[l.Pool]) < maxListenerNotes && !slices.Contains(notes[l.Pool], note) {
+				if len(notes[l.Pool]) < maxLeftOutNotes && !slices.Contains(notes[l.Pool], note) {
 					notes[l.Pool] = append(notes[l.Pool], note)
 				}
 				return true

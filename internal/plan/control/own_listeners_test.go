@@ -84,5 +84,5 @@ func TestNodeIsLeftOutIfItsNamedPortIsAListener(t *testing.T) {
 func TestNotesAboutListenersAreLimited(t *testing.T) {
 	s := listeningOn81(t)
 	s.do(Listed{listingOf("dns", "abcdefghijkl")})
-	s.want("notes", len(s.poolStatus().Notes), maxListenerNotes)
+	s.want("notes", len(s.poolStatus().Notes), maxLeftOutNotes)
 }

@@ -16,6 +16,10 @@ func (t *target) apply(ctx context.Context) {
 	if !mayReload && (t.applied == nil || t.applied.Mark != t.wanted.Mark || t.status.Problem != "") {
 		return
 	}
+	if err := t.file.setHasSecrets(t.wanted.HasSecrets); err != nil {
+		t.rollBack(err)
+		return
+	}
 	p := newProgram(t.conf, os.Geteuid() == 0)
 	loaded := t.isLoaded(ctx, p)
 	changed := !t.file.isGood(t.wanted.Text)

@@ -116,6 +116,7 @@ type Engine struct {
 	memoryWarning     warning
 	transferWarning   warning
 	bodyMemoryWarning warning
+	proxyWarning      warning
 	handshakeLog      handshakeLog
 
 	// Panics counts the connections that were closed because of a recovered panic. Each panic is

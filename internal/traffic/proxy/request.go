@@ -41,6 +41,7 @@ func (x *Exchange) AppendRequest(dst []byte) []byte {
 		case f.ID == h1.MaxForwards && (h.Method == h1.OPTIONS || h.Method == h1.TRACE):
 			dst = appendHops(lines.Flush(dst), f.Name.In(t), f.Value.In(t))
 		case f.ID == h1.Other && isForwardingField(f.Name.In(t)) && (!x.trustsX() || hasOddPunctuation(f.Name.In(t))):
+		case x.listener.Settings.Restricted && namesOtherPath(f.Name.In(t)):
 		case namedInConnection(h, t, f):
 		case x.Switched && x.isRuledOutField(f.Name.In(t)):
 		case f.ID == h1.Other && t[f.Name.Off]|0x20 == 'i' && compress.IsCondition(f.Name.In(t), f.Value.In(t)): // most fields save the call

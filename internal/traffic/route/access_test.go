@@ -62,7 +62,7 @@ func TestAllowedClientsMatchOnlyThePatternItself(t *testing.T) {
 	if got := Match(lv, r).Name; got != "last" {
 		t.Errorf("Match(/ADMIN/x) for an allowed client = route %s, want last", got)
 	}
-	if Allows(lv.Routes[0], netip.Addr{}) {
+	if Allows(lv.Routes[0], &core.Request{}) {
 		t.Error("Allows for a client without an address = true, want false")
 	}
 }

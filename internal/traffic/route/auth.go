@@ -51,7 +51,8 @@ func IsAmbiguous(own, guard *core.Route, r *core.Request) bool {
 	return onlyResembles(&guard.Match, r.Path)
 }
 
-// onlyResembles reports whether path resembles a pattern of m, but matches none. It ignores a final slash,
+// onlyResembles reports whether path resembles a pattern of m, but neither matches one nor lies below it.
+// It ignores a final slash,
 // repeated slashes, and parameters without escapes. An escaped slash ends a parameter only on some nodes.
 func onlyResembles(m *core.Match, written string) bool {
 	path := written
@@ -61,6 +62,9 @@ func onlyResembles(m *core.Match, written string) bool {
 	var captures [core.MaxCaptures]string
 	for i := range m.Paths {
 		p := &m.Paths[i]
+		if matchesSubtree(p, path) {
+			return false
+		}
 		if re := p.Regexp; re != nil {
 			if acceptsWithSlash(re, statesAfter(re, path)) || MatchesRegexp(re, strings.TrimSuffix(path, "/")) {
 				return false

@@ -20,8 +20,9 @@ func MatchesClient(m *core.Match, client netip.Addr) bool {
 
 // noteExemption records rt if it exempts the client from later restrictions of the same patterns. rt must
 // match the request, or a spelling of its path.
-func (s *matcher) noteExemption(rt *core.Route) {
-	if rt.Match.Clients != nil && rt.Match.JSON == nil && rt.Reply == nil && rt.Rewrite == nil {
+func (s *matcher) noteExemption(rt *core.Route, r *core.Request) {
+	forwardsUnchanged := rt.Match.JSON == nil && rt.Reply == nil && rt.Rewrite == nil
+	if rt.Match.Clients != nil && forwardsUnchanged && !RelaysStranger(rt, r) {
 		s.exemption = rt
 	}
 }

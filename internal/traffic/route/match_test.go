@@ -209,7 +209,7 @@ func TestRouteMatchesOnlyIfAllConditionsHold(t *testing.T) {
 		{"GET", "a.EXAMPLE.com:8080", "/x?y", "X-A: ,X-B: 1", true},
 		{"HEAD", "a.b.example.com.", "/x", "X-A: 0,X-B: 1,X-B: 2", true},
 		{"PUT", "a.example.com", "/x", "X-A: ,X-B: 1", false},
-		{"get", "a.example.com", "/x", "X-A: ,X-B: 1", false},
+		{"get", "a.example.com", "/x", "X-A: ,X-B: 1", true},
 		{"GET", "example.com", "/x", "X-A: ,X-B: 1", false},
 		{"GET", ".example.com", "/x", "X-A: ,X-B: 1", false},
 		{"GET", "aexample.com", "/x", "X-A: ,X-B: 1", false},

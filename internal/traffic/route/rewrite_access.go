@@ -116,12 +116,12 @@ func alwaysLeadsTo(t *core.Template, patterns []core.Pattern) bool {
 	var captures [core.MaxCaptures]string
 	for i := range patterns {
 		if re := patterns[i].Regexp; re != nil {
-			if MatchesAllAfter(re, path) || (isWhole && resemblesRegexp(re, path, false)) {
+			if MatchesAllAfter(re, path) || (isWhole && resemblesRegexp(&patterns[i], path, false)) || matchesSubtree(&patterns[i], path) {
 				return true
 			}
 			continue
 		}
-		pattern := patterns[i].Segments
+		pattern := patterns[i].Covered()
 		if (isWhole && resembles(pattern, path, false)) || (pattern[len(pattern)-1].Rest && matchesPath(pattern, path, &captures)) {
 			return true
 		}

@@ -63,7 +63,7 @@ func TestOptimizedMatchFindsTheSameRestrictions(t *testing.T) {
 				body = scanOf(func(b *BodyScan) { b.ResetForMatch(&indexed, r, false) })
 				got = MatchBody(&indexed, r, false, body)
 			}
-			if Refuses(want, r.Client) && Refuses(got, r.Client) {
+			if Refuses(want, r) && Refuses(got, r) {
 				continue // a client may be refused before its body selects the route
 			}
 			var covering []*core.Route
@@ -86,19 +86,19 @@ func TestRestrictionsAfterRewritesAgreeWithComparingAllRoutes(t *testing.T) {
 			routes[i] = randomRoute(t, random)
 		}
 		for i, got := range RestrictionsAfterRewrites(routes) {
-			var want *core.Route
-			for j := 0; routes[i].Rewrite != nil && want == nil && j < len(routes); j++ {
+			var want []int
+			for j := 0; routes[i].Rewrite != nil && j < len(routes); j++ {
 				path, isWhole := fixedPath(routes[i].Rewrite)
 				patterns := routes[j].Match.Paths
 				if !isWhole {
 					patterns = cutPatterns(patterns, strings.Count(path, "/")-1)
 				}
 				if appliesAfter(routes[i], routes[j], routes[j].Match.Paths, i < j) && resemblesAny(patterns, path, encodedPath) {
-					want = routes[j]
+					want = append(want, j)
 					found++
 				}
 			}
-			if got != want {
+			if !slices.Equal(got, want) {
 				t.Fatalf("seed %d: RestrictionsAfterRewrites for route %d = %+v, want %+v", seed, i, got, want)
 			}
 		}

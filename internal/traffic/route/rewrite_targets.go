@@ -9,9 +9,9 @@ import (
 	"roost/internal/core"
 )
 
-// RestrictionsAfterRewrites returns, for each of a listener's routes, the first route whose restrictions
-// may apply to the results of its rewrite, or nil. It compares only pools and the rewrite's fixed text.
-func RestrictionsAfterRewrites(routes []*core.Route) []*core.Route {
+// RestrictionsAfterRewrites returns, for each of a listener's routes, the ascending indexes of the routes whose restrictions
+// may apply to the results of its rewrite. It compares only pools and the rewrite's fixed text.
+func RestrictionsAfterRewrites(routes []*core.Route) [][]int {
 	var responses restrictionGroup // they may stand in front of any pool
 	byPool := map[core.PoolID]*restrictionGroup{}
 	for i, rt := range routes {
@@ -26,13 +26,11 @@ func RestrictionsAfterRewrites(routes []*core.Route) []*core.Route {
 			byPool[rt.PoolID].places = append(byPool[rt.PoolID].places, i)
 		}
 	}
-	found := make([]*core.Route, len(routes))
+	found := make([][]int, len(routes))
 	for i, rt := range routes {
-		if rt.Rewrite == nil {
-			continue
-		}
-		if j := min(responses.firstAfter(routes, i), byPool[rt.PoolID].firstAfter(routes, i)); j < len(routes) {
-			found[i] = routes[j]
+		if rt.Rewrite != nil {
+			found[i] = append(responses.after(routes, i), byPool[rt.PoolID].after(routes, i)...)
+			slices.Sort(found[i])
 		}
 	}
 	return found
@@ -44,9 +42,8 @@ type restrictionGroup struct {
 	indexes map[int]*core.PathIndex // of the patterns after cutPatterns, by its depth
 }
 
-// firstAfter returns the index of the group's first route that may apply after the rewrite of routes[i],
-// or len(routes).
-func (g *restrictionGroup) firstAfter(routes []*core.Route, i int) int {
+// after returns the indexes of the group's routes that may apply after the rewrite of routes[i].
+func (g *restrictionGroup) after(routes []*core.Route, i int) (found []int) {
 	path, isWhole := fixedPath(routes[i].Rewrite)
 	depth := -1
 	if !isWhole {
@@ -58,10 +55,10 @@ func (g *restrictionGroup) firstAfter(routes []*core.Route, i int) int {
 		j := g.places[c.place]
 		m := &routes[j].Match
 		if appliesAfter(routes[i], routes[j], m.Paths, i < j) && resemblesAny(cutPatterns(c.patterns(m), depth), path, encodedPath) {
-			return j
+			found = append(found, j)
 		}
 	}
-	return len(routes)
+	return found
 }
 
 func (g *restrictionGroup) index(routes []*core.Route, depth int) *core.PathIndex {
@@ -89,8 +86,9 @@ func cutPatterns(patterns []core.Pattern, depth int) []core.Pattern {
 		if re := patterns[i].Regexp; re != nil {
 			patterns[i] = core.Pattern{Segments: re.Prefix}
 		}
-		n := min(depth, len(patterns[i].Segments))
-		patterns[i].Segments = append(patterns[i].Segments[:n:n], core.Segment{Rest: true, Capture: -1})
+		covered := patterns[i].Covered()
+		n := min(depth, len(covered))
+		patterns[i] = core.Pattern{Segments: append(covered[:n:n], core.Segment{Rest: true, Capture: -1})}
 	}
 	return patterns
 }

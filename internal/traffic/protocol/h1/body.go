@@ -57,8 +57,8 @@ type Body struct {
 	digits       uint8  // digits read of the current chunk size
 	fields       uint8  // trailer fields seen
 	trailerBytes int32  // bytes of complete trailer lines
-	ext          int    // extension bytes of the current chunk
-	extAhead     int    // bytes by which extensions exceed payload
+	ext          int32  // extension bytes of the current chunk
+	extAhead     int32  // bytes by which extensions exceed payload
 	left         int64  // payload bytes left in the body or the current chunk
 	reader       lineReader
 }
@@ -210,7 +210,7 @@ func (b *Body) framingByte(c byte) Reason {
 		if c != '\n' {
 			return ErrBareCR
 		}
-		b.extAhead = int(max(0, int64(b.extAhead+b.ext)-b.left))
+		b.extAhead = int32(max(0, int64(b.extAhead+b.ext)-b.left))
 		b.part = inData
 		if b.left == 0 {
 			b.part = inTrailers

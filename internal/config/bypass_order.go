@@ -1,0 +1,244 @@
+package config
+
+// This file refuses restrictions whose requests an earlier route forwards, unless that route is clearly an exception.
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"roost/internal/config/unreachable"
+	"roost/internal/core"
+	"roost/internal/traffic/route"
+)
+
+// orderCheck compares each restricted route with the other routes.
+type orderCheck struct {
+	*configDraft
+	order       *unreachable.Order
+	redirecting listenerSet
+	places      map[*core.Route]int
+}
+
+func newOrderCheck(f *configDraft, order *unreachable.Order, redirecting listenerSet) *orderCheck {
+	c := &orderCheck{configDraft: f, order: order, redirecting: redirecting, places: make(map[*core.Route]int, len(f.routes))}
+	for i, r := range f.routes {
+		c.places[&r.rt] = i
+	}
+	return c
+}
+
+// checkEarlierRoutes returns the routes for which it has reported an error.
+func (c *orderCheck) checkEarlierRoutes(d *decoder) map[*routeDraft]bool {
+	var earlier unreachable.Rivals
+	last := -1
+	for i, r := range c.routes {
+		if r.guardsNodes() {
+			last = i
+		}
+	}
+	failed := map[*routeDraft]bool{}
+	for i, r := range c.routes[:last+1] {
+		if by, p := c.findBypass(&earlier, i); by != nil {
+			failed[r] = true
+			d.failBypass(r, by, p)
+		}
+		if r.answer == "" {
+			earlier.Add(i, &r.rt)
+		}
+	}
+	return failed
+}
+
+// failBypass reports that the earlier route by takes requests for p from r.
+func (d *decoder) failBypass(r, by *routeDraft, p *core.Pattern) {
+	fix := fmt.Sprintf("put this route before %s", by.at.path)
+	requests := "its requests"
+	if route.SelectsSomePaths(*p) {
+		fix += ", or give that route only the paths that are exceptions"
+		requests = "requests for " + clip(p.Text)
+	}
+	d.fail(r.at, CodeBypass, fix, "the restriction does not hold: %s matches %s first", by.at.path, requests)
+}
+
+// guardsNodes reports whether r restricts requests that would otherwise reach nodes, and not only its own response.
+func (r *routeDraft) guardsNodes() bool {
+	return route.Restricts(&r.rt) && (r.answer == "" || r.refusesAll())
+}
+
+func (r *routeDraft) refusesAll() bool { return r.rt.Reply != nil && r.rt.Reply.Status >= 400 }
+
+// findBypass returns an earlier route that takes requests for one of the patterns of route i, or nil.
+func (c *orderCheck) findBypass(earlier *unreachable.Rivals, i int) (by *routeDraft, p *core.Pattern) {
+	r := c.routes[i]
+	if !r.guardsNodes() {
+		return nil, nil
+	}
+	listeners := r.onListeners
+	if others := listeners.without(c.redirecting); !r.rt.NamesListener && others != (listenerSet{}) {
+		listeners = others
+	}
+	pool := c.guardedPool(i)
+	patterns := unreachable.Patterns(&r.rt.Match)
+	for k := range patterns {
+		p := &patterns[k]
+		for rival := range earlier.Of(&r.rt.Match, p, pool) {
+			e := c.routes[rival.Route]
+			// A route for only some of the listeners is an exception, because clients need not reach all of them.
+			onAllListeners := listeners.without(e.onListeners) == (listenerSet{})
+			yieldsToRedirect := r.rt.NamesListener && !e.rt.NamesListener && listeners.without(c.redirecting) != listeners
+			if !onAllListeners || yieldsToRedirect || !unreachable.ConditionsOverlap(&e.rt.Match, &r.rt.Match) || e.upholds(r) {
+				continue
+			}
+			samePool := pool == "" || pool == e.rt.PoolID
+			if isMistake(e, r, rival.Pattern, p, samePool) && !c.takenEarlier(rival.Route, r, p, commonHosts(e.rt.Match.Hosts, r.rt.Match.Hosts), listeners) {
+				return e, p
+			}
+		}
+	}
+	return nil, nil
+}
+
+// guardedPool returns the pool of route i. For a fixed response, that is the pool of the next route that would
+// forward its requests, or "" if there is none.
+func (c *orderCheck) guardedPool(i int) core.PoolID {
+	if c.routes[i].answer == "" {
+		return c.routes[i].rt.PoolID
+	}
+	if site := c.siteAfter(i); site != nil {
+		return site.rt.PoolID
+	}
+	return ""
+}
+
+// upholds reports whether e has the restrictions of r too.
+func (e *routeDraft) upholds(r *routeDraft) bool {
+	within := func(clients core.Networks) bool { return clients != nil && r.rt.Allow.Covers(clients) }
+	return !r.refusesAll() &&
+		(r.rt.Allow == nil || within(e.rt.Allow) || within(e.rt.Match.Clients)) &&
+		(r.rt.Auth == nil || (e.rt.Auth != nil && e.rt.Auth.SameCheck(r.rt.Auth))) &&
+		(r.rt.Rates == nil || e.rt.Rates != nil)
+}
+
+// isMistake reports whether the earlier route e, by its pattern q, takes requests that pattern p of r is meant to restrict.
+func isMistake(e, r *routeDraft, q, p *core.Pattern, samePool bool) bool {
+	own := &e.rt.Match
+	restricted := &r.rt.Match
+	hasHost := len(own.Hosts) == 0 || coversSomeHost(own.Hosts, restricted.Hosts)
+	withinHosts := len(restricted.Hosts) == 0 || coversSomeHost(restricted.Hosts, own.Hosts)
+	if !hasHost && !withinHosts {
+		return false
+	}
+	relation := unreachable.Relate(q, p)
+	hasPaths := relation == unreachable.Same || relation == unreachable.Wider
+	switch {
+	case hasPaths && hasHost && unreachable.CoversConditions(own, restricted):
+		return true // r gets none of these requests
+	case !e.admitsStrangers():
+		return false
+	case relation == unreachable.Same: // an exception names the paths, or is narrower in all respects
+		isNarrower := withinHosts && unreachable.CoversConditions(restricted, own)
+		return samePool && !route.SelectsSomePaths(*p) && !isNarrower
+	case relation == unreachable.Wider: // another host with another pool is another site
+		return samePool || hasHost
+	}
+	return relation == unreachable.Crossing && samePool
+}
+
+// coversSomeHost reports whether one of the host patterns in wider covers one in hosts.
+func coversSomeHost(wider, hosts []string) bool {
+	return slices.ContainsFunc(wider, func(w string) bool {
+		return slices.ContainsFunc(hosts, func(host string) bool { return unreachable.CoversHost(w, host) })
+	})
+}
+
+// admitsStrangers reports whether anybody can send a request for content to the route. CORS preflights have no
+// credentials, and so need an open route before a login.
+func (r *routeDraft) admitsStrangers() bool {
+	m := &r.rt.Match
+	isCredential := func(f core.FieldMatch) bool { return f.Exact != "" && route.IsSecretName(f.Name) }
+	needsCredential := slices.ContainsFunc(m.Fields, isCredential) || slices.ContainsFunc(m.Query, isCredential)
+	return !route.KeepsOut(&r.rt) && m.Clients == nil && !needsCredential && !slices.Equal(m.Methods, []string{"OPTIONS"})
+}
+
+// takenEarlier reports whether the requests that route j has in common with pattern p of r go to routes before j,
+// if they are for one of hosts.
+func (c *orderCheck) takenEarlier(j int, r *routeDraft, p *core.Pattern, hosts []string, listeners listenerSet) bool {
+	own := &c.routes[j].rt.Match
+	common := r.rt.Match
+	common.Paths = []core.Pattern{*p}
+	common.Fields = slices.Concat(common.Fields, own.Fields)
+	common.Query = slices.Concat(common.Query, own.Query)
+	common.JSON = slices.Concat(common.JSON, own.JSON)
+	if len(own.Methods) > 0 {
+		common.Methods = own.Methods
+	}
+	takesBelow := func(q core.Pattern) bool {
+		relation := unreachable.Relate(&q, p)
+		endsWithStar := q.Regexp == nil && q.Segments[len(q.Segments)-1].Rest
+		return (relation == unreachable.Same || relation == unreachable.Wider) && (q.Subtree != nil || endsWithStar)
+	}
+	for _, host := range hosts {
+		common.Hosts = []string{host}
+		place, isEarlier := c.places[c.order.First(&common)]
+		if !isEarlier || place >= j || listeners.without(c.routes[place].onListeners) != (listenerSet{}) {
+			return false
+		}
+		// An open route takes only the paths as they are written, and leaves their other spellings to route j.
+		taker := &c.routes[place].rt
+		leavesSpellings := !route.Restricts(taker) && taker.PoolID != c.routes[j].rt.PoolID
+		if leavesSpellings || (p.Subtree != nil && !slices.ContainsFunc(unreachable.Patterns(&taker.Match), takesBelow)) {
+			return false
+		}
+	}
+	return true
+}
+
+// commonHosts returns the host patterns that lie within both lists. "" stands for any host, as does an empty list.
+func commonHosts(a, b []string) (common []string) {
+	if len(a) == 0 && len(b) == 0 {
+		return []string{""}
+	}
+	for _, host := range slices.Concat(a, b) {
+		isIn := func(list []string) bool { return len(list) == 0 || coversSomeHost(list, []string{host}) }
+		if isIn(a) && isIn(b) {
+			common = append(common, host)
+		}
+	}
+	return common
+}
+
+// checkRoutesBelow warns about open routes whose paths lie below those of an earlier restriction, which covers them.
+func (f *configDraft) checkRoutesBelow(d *decoder) {
+	var subtrees []*core.Route
+	places := map[*core.Route]int{}
+	for i, r := range f.routes {
+		rt := &core.Route{Match: r.rt.Match}
+		rt.Match.Paths = nil
+		for _, p := range r.rt.Match.Paths {
+			if p.Subtree != nil && p.Regexp == nil && route.KeepsOut(&r.rt) {
+				below := slices.Clone(p.Subtree)
+				below[len(below)-1].Capture = 0 // unlike a star, {rest...} leaves out the path itself
+				rt.Match.Paths = append(rt.Match.Paths, core.Pattern{Segments: below})
+			}
+		}
+		if rt.Match.Paths != nil {
+			subtrees = append(subtrees, rt)
+			places[rt] = i
+		}
+	}
+	if subtrees == nil {
+		return
+	}
+	order := unreachable.NewOrder(subtrees, nil)
+	for i, r := range f.routes {
+		if len(r.rt.Match.Paths) == 0 || route.KeepsOut(&r.rt) {
+			continue
+		}
+		place, isBelow := places[order.First(&r.rt.Match)]
+		if above := f.routes[place]; isBelow && place < i && r.onListeners.without(above.onListeners) != r.onListeners {
+			d.warn(r.at, CodeUnreachable, "put this route first if it is open to all",
+				"the %s of %s also covers the paths below its own, and so this route", cmp.Or((above.rt.Rules()&(core.RuleAllow|core.RuleAuth)).First(), above.answer), above.at.path)
+		}
+	}
+}

@@ -1,0 +1,267 @@
+package config
+
+// This file generates files with restrictions, and checks that no stranger passes one in a file that loads. The model
+// describes paths by regular expressions of its own, and reads requests as lenient servers do.
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/url"
+	"path"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"roost/internal/core"
+	"roost/internal/testkit/seedtest"
+	"roost/internal/traffic/route"
+)
+
+// modelPath is a condition on the path, with the paths that it matches and those that it restricts.
+type modelPath struct {
+	yaml               string
+	matches, restricts *regexp.Regexp
+}
+
+func modelPaths() (all []*modelPath) {
+	for _, p := range [][3]string{
+		{"", `^/`, `^/`},
+		{"path: /a", `^/a$`, `^/a(/|$)`},
+		{"path: /a/", `^/a/$`, `^/a(/|$)`},
+		{"path: /a/*", `^/a(/|$)`, `^/a(/|$)`},
+		{"path: /a/b", `^/a/b$`, `^/a/b(/|$)`},
+		{"path: '/a/{x}'", `^/a/[^/]+$`, `^/a/[^/]+(/|$)`},
+		{"path: '/{x}/b'", `^/[^/]+/b$`, `^/[^/]+/b(/|$)`},
+		{"path: '/{x}'", `^/[^/]+$`, `^/[^/]+$`},
+		{"path: '/(a|b)/t.php'", `^/[ab]/t\.php$`, `^/[ab]/t\.php(/|$)`},
+		{"path: /b/*", `^/b(/|$)`, `^/b(/|$)`},
+		{"path: /x/*", `^/x(/|$)`, `^/x(/|$)`},
+		{`path_regex: '\.php$'`, `\.php$`, `\.php(/|$)`},
+		{`path_regex: '^/a/.*b$'`, `^/a/.*b$`, `^/a/.*b(/|$)`},
+	} {
+		all = append(all, &modelPath{p[0], regexp.MustCompile(p[1]), regexp.MustCompile(p[2])})
+	}
+	return all
+}
+
+type modelRoute struct {
+	path                 *modelPath
+	host, method, header string
+	pool, rule           string // pool is "" for a fixed response; rule is "" for an open route
+	rewrites             bool   // removes the prefix /x
+}
+
+func randomModelRoute(random *rand.Rand, paths []*modelPath) modelRoute {
+	oneOf := func(choices ...string) string { return choices[random.IntN(len(choices))] }
+	r := modelRoute{path: paths[random.IntN(len(paths))], host: oneOf("", "", "", "a.test"), method: oneOf("", "", "", "", "GET", "DELETE"),
+		header: oneOf("", "", "", "", "", "X-Canary"), pool: oneOf("app", "app", "app", "other"),
+		rule: oneOf("", "", "", "allow: 10.0.0.0/8", "auth: { pool: login, path: /check }", "respond: 404")}
+	if random.IntN(4) == 0 {
+		r.path = paths[0]
+	}
+	if strings.HasPrefix(r.rule, "respond") {
+		r.pool = ""
+	}
+	r.rewrites = r.rule == "" && r.path.yaml == "path: /x/*"
+	return r
+}
+
+func (r modelRoute) String() string {
+	join := func(parts ...string) string {
+		return strings.Join(slices.DeleteFunc(parts, func(p string) bool { return p == "" }), ", ")
+	}
+	setting := func(format, value string) string {
+		if value == "" {
+			return ""
+		}
+		return fmt.Sprintf(format, value)
+	}
+	match := join(r.path.yaml, setting("host: %s", r.host), setting("methods: %s", r.method), setting("headers: { %s: '1' }", r.header))
+	rewrite := map[bool]string{true: "rewrite: /*"}[r.rewrites]
+	return "{ " + join("match: { "+match+" }", r.rule, rewrite, setting("pool: %s", r.pool)) + " }"
+}
+
+type modelRequest struct {
+	host, method, target string
+	canary, relayed      bool // relayed requests come from an allowed proxy that names the stranger
+}
+
+// meets reports whether the request has the method and the header of r.
+func (q modelRequest) meets(r modelRoute) bool {
+	return (r.method == "" || strings.EqualFold(r.method, q.method)) && (r.header == "" || q.canary)
+}
+
+// NamesOutside implements core.NamedClients for a relayed request.
+func (q modelRequest) NamesOutside(networks core.Networks) bool {
+	return q.relayed && !networks.Contains(addr("192.0.2.7"))
+}
+
+// forward returns the index of the route that passes q to a node without any check, and the node's path. ok is false if there is none.
+func (q modelRequest) forward(l *core.Listener) (index int, nodePath string, ok bool) {
+	lv := &core.ListenerView{Routes: l.Routes, Settings: l.Settings, ByHost: l.ByHost, ByPath: l.ByPath, ByValue: l.ByValue}
+	r := &core.Request{Method: q.method, Host: q.host, Target: q.target, Named: q, Client: addr("192.0.2.7")}
+	if q.relayed {
+		r.Client = addr("10.0.0.1")
+	}
+	if q.canary {
+		r.Fields[0] = "1"
+		r.Present = 1
+	}
+	rt := route.Match(lv, r)
+	if rt == nil || route.Refuses(rt, r) || rt.Auth != nil || (r.Covered && len(route.AppendCovering(nil, lv, r, false, nil)) > 0) {
+		return 0, "", false
+	}
+	nodePath = q.target
+	if rt.Rewrite != nil {
+		target, safe := route.AppendTarget(nil, rt.Rewrite, &rt.Match, r, "http")
+		if !safe {
+			return 0, "", false
+		}
+		nodePath = string(target)
+	}
+	return slices.Index(l.Routes, rt), nodePath, true
+}
+
+// pagesOf returns the pages that servers may serve for a path.
+func pagesOf(target string) []string {
+	decoded, _ := url.PathUnescape(target)
+	pages := []string{path.Clean(target)}
+	for _, p := range []string{target, decoded} {
+		p = strings.ToLower(strings.ReplaceAll(p, `\`, "/"))
+		segments := strings.Split(p, "/")
+		for i := range segments {
+			segments[i], _, _ = strings.Cut(segments[i], ";")
+		}
+		pages = append(pages, path.Clean(p), path.Clean(strings.Join(segments, "/")))
+	}
+	return slices.DeleteFunc(pages, func(p string) bool { return strings.ContainsAny(p, `%;\`) })
+}
+
+// model holds the routes of a file.
+type model struct {
+	routes []modelRoute
+	within map[[2]*modelPath]bool // the first matches only paths that the second restricts
+}
+
+func pathsWithin(paths []*modelPath) map[[2]*modelPath]bool {
+	samples := []string{""}
+	for i := 0; strings.Count(samples[i], "/") < 4; i++ {
+		for _, segment := range []string{"a", "b", "x", "t.php", ""} {
+			samples = append(samples, samples[i]+"/"+segment)
+		}
+	}
+	within := map[[2]*modelPath]bool{}
+	for _, p := range paths {
+		for _, q := range paths {
+			leaves := func(s string) bool {
+				return p.matches.MatchString(s) && !q.restricts.MatchString(s) && !q.restricts.MatchString(path.Clean(s))
+			}
+			within[[2]*modelPath{p, q}] = !slices.ContainsFunc(samples, leaves)
+		}
+	}
+	return within
+}
+
+// violates reports whether route own has given a stranger a page that route i restricts.
+func (m *model) violates(i, own int, q modelRequest, page string) bool {
+	r := m.routes[i]
+	served := m.routes[own]
+	wholeSite := r.path.yaml == ""
+	switch {
+	case r.rule == "" || !q.meets(r) || !r.path.restricts.MatchString(page) || m.poolOf(i) != served.pool:
+		return false
+	case r.host != "" && r.host != q.host: // servers ignore the host, unless a whole host is restricted
+		staysInRoute := served.path.matches.MatchString(page) // docs/dev/threats.md lists the other case
+		return !wholeSite && staysInRoute && !served.rewrites && !m.hasException(len(m.routes), r, q, page)
+	case wholeSite && served.rewrites:
+		return own < i && r.pool != "" && r.method == "" && r.header == ""
+	}
+	return !m.hasException(i, r, q, page) && !(wholeSite && own < i && served.path.yaml != "")
+}
+
+// poolOf returns the pool that route i guards. A fixed response guards that of the next route for all its requests.
+func (m *model) poolOf(i int) string {
+	r := m.routes[i]
+	for _, next := range m.routes[i:] {
+		isWider := (next.host == "" || next.host == r.host) && (next.method == "" || next.method == r.method) && (next.header == "" || next.header == r.header)
+		if next.pool != "" && isWider && (next.path.yaml == "" || next.path == r.path) {
+			return next.pool
+		}
+		if next.pool != "" && (next.path.yaml != "" || next.pool != "app") {
+			return "" // it depends on the request
+		}
+	}
+	return ""
+}
+
+// hasException reports whether one of the first n routes opens the page on purpose: it names paths within
+// those of r, or is narrower than r in all respects.
+func (m *model) hasException(n int, r modelRoute, q modelRequest, page string) bool {
+	return slices.ContainsFunc(m.routes[:n], func(e modelRoute) bool {
+		takes := e.path.matches.MatchString(page) || e.path.matches.MatchString(page+"/")
+		if r.pool == "" { // a capture of an exception from a respond may have an encoded slash
+			takes = takes || e.path.matches.MatchString(strings.ReplaceAll(q.target, "%61", "a"))
+		}
+		if e.rule != "" || !takes || !q.meets(e) || (e.host != "" && e.host != q.host) {
+			return false
+		}
+		isNarrower := (r.host == "" || e.host == r.host) && (r.method == "" || e.method == r.method) && (r.header == "" || e.header == r.header)
+		return m.within[[2]*modelPath{e.path, r.path}] && (e.path.yaml != "" || isNarrower)
+	})
+}
+
+func TestNoStrangerReachesARestrictedPathInAFileThatLoads(t *testing.T) {
+	random := seedtest.Rand(t)
+	paths := modelPaths()
+	m := model{within: pathsWithin(paths)}
+	pieces := []string{"/a", "/a", "/a", "/b", "/b", "/x", "/x", "/t.php", "/t.php", "/", "/A", "/%61", "/..", "/.", "%2F", "%2Fb", `\`, ";p", "/T.PHP", "/%2e%2e"}
+	files := 3000
+	if testing.Short() {
+		files = 600
+	}
+	var loaded, forwarded, refused int
+	for range files {
+		m.routes = nil
+		for range 1 + random.IntN(4) {
+			m.routes = append(m.routes, randomModelRoute(random, paths))
+		}
+		m.routes = append(m.routes, modelRoute{path: paths[0], pool: "app"})
+		text := ""
+		for _, r := range m.routes {
+			text += fmt.Sprintf("  - %v\n", r)
+		}
+		cfg, diags := Parse("roost.yaml", []byte("routes:\n"+text+"pools: { app: { nodes: 10.0.0.1:80 }, other: { nodes: 10.0.0.2:80 }, login: { nodes: 10.0.0.3:80 } }"))
+		if slices.ContainsFunc(diags, func(d Diagnostic) bool { return d.Severity == Error && d.Code != CodeBypass }) {
+			t.Fatalf("routes:\n%sdiagnostics %v, want no other error than a bypass", text, diags)
+		}
+		if cfg == nil {
+			continue
+		}
+		loaded++
+		for range 200 {
+			q := modelRequest{host: []string{"a.test", "b.test"}[random.IntN(2)], method: []string{"GET", "DELETE", "delete"}[random.IntN(3)],
+				canary: random.IntN(2) == 0, relayed: random.IntN(4) == 0, target: pieces[random.IntN(14)]}
+			for range random.IntN(4) {
+				q.target += pieces[random.IntN(len(pieces))]
+			}
+			own, nodePath, ok := q.forward(&cfg.Listeners[0])
+			if !ok {
+				refused++
+				continue
+			}
+			forwarded++
+			for _, page := range pagesOf(nodePath) {
+				for i := range m.routes {
+					if m.violates(i, own, q, page) {
+						t.Fatalf("routes:\n%sroutes[%d] forwards %+v, which a node reads as %s; want routes[%d] to refuse it", text, own, q, page, i)
+					}
+				}
+			}
+		}
+	}
+	t.Logf("%d of %d files load; they forward %d requests, and refuse %d", loaded, files, forwarded, refused)
+	if loaded < files/3 || refused < forwarded/10 || forwarded < refused/10 {
+		t.Error("too few files load, or too few requests are forwarded or refused, for useful coverage")
+	}
+}

@@ -1,0 +1,71 @@
+package proxy
+
+import (
+	"net/netip"
+	"strings"
+	"testing"
+
+	"roost/internal/core"
+	"roost/internal/testkit/budgettest"
+	"roost/internal/traffic/route"
+)
+
+func networks(list string) core.Networks {
+	var all []netip.Prefix
+	for text := range strings.FieldsSeq(list) {
+		all = append(all, netip.MustParsePrefix(text))
+	}
+	return core.NetworksOf(all...)
+}
+
+func TestAllowMustAdmitThePublicClientsThatAnUntrustedPeerNames(t *testing.T) {
+	for _, c := range []struct{ peer, target, field, want string }{
+		{"10.0.0.1", "/admin", "X-Other: 192.0.2.7", ""},
+		{"10.0.0.1", "/admin", "X-Forwarded-For: 192.0.2.7", CodeUnlistedProxy},
+		{"10.0.0.1", "/ADMIN/x", "X-Forwarded-For: 192.0.2.7", CodeUnlistedProxy},
+		{"10.0.0.1", "/admin", "X-Forwarded-For: 203.0.113.1, 192.0.2.7:4711, 10.0.0.2", CodeUnlistedProxy},
+		{"10.0.0.1", "/admin", "X-Real-IP: 2001:db8::7", CodeUnlistedProxy},
+		{"10.0.0.1", "/admin", `Forwarded: proto=https;for="[2001:db8::7]:80"`, CodeUnlistedProxy},
+		{"10.0.0.1", "/admin", "X-Forwarded-For: 203.0.113.1", ""},
+		{"10.0.0.1", "/admin", "X-Forwarded-For: 192.168.0.7, 100.64.0.7, unknown", ""},
+		{"10.0.0.1", "/", "X-Forwarded-For: 192.0.2.7", ""},
+		{"192.0.2.7", "/admin", "X-Forwarded-For: 10.0.0.1", "address_forbidden"},
+		{"198.51.100.1", "/admin", "X-Forwarded-For: 10.0.0.1, 198.51.100.2", ""},
+		{"198.51.100.1", "/admin", "X-Forwarded-For: 192.0.2.7, 10.0.0.1", CodeUnlistedProxy},
+		{"10.0.0.1", "/inner", "X-Forwarded-For: 192.0.2.7", CodeUnlistedProxy},
+		{"203.0.113.1", "/inner", "X-Forwarded-For: 192.0.2.7", ""},
+	} {
+		admin := newRoute(t, "/admin/*", "")
+		admin.Allow = networks("10.0.0.0/8 203.0.113.0/24")
+		inner := newRoute(t, "/inner", "")
+		inner.Match.Clients = admin.Allow
+		w := worldWith(t, admin, inner)
+		w.set().Trust = networks("198.51.100.0/24")
+		w.peer.Addr = netip.MustParseAddr(c.peer)
+		if got := w.accept(lines("GET "+c.target+" HTTP/1.1", "Host: h", c.field)); got.Code != c.want {
+			t.Errorf("GET %s from %s with %s: reply %+v, want the code %q", c.target, c.peer, c.field, got, c.want)
+		}
+	}
+}
+
+func TestCheckingNamedClientsAllocatesNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
+	w := worldWith(t, withAllow(newRoute(t, "/*", "")))
+	w.peer.Addr = netip.MustParseAddr("10.0.0.1")
+	w.accept(lines("GET / HTTP/1.1", "Host: h", "X-Forwarded-For: unknown, 10.0.0.7", "Forwarded: for=_hidden"))
+	if n := testing.AllocsPerRun(10, func() { route.Allows(w.x.Record.Route, &w.x.Request) }); n != 0 {
+		t.Errorf("Allows makes %v allocations, want 0", n)
+	}
+}
+
+func TestFieldsThatNameAnotherPathAreRemovedOnlyWhereAPathIsRestricted(t *testing.T) {
+	text := lines("GET / HTTP/1.1", "Host: h", "X-Original-URL: /admin", "x_rewrite_url: /admin")
+	if got := worldWith(t, withAllow(newRoute(t, "/admin/*", ""))).request(text); strings.Contains(got, "/admin") {
+		t.Errorf("with a restriction, the node gets\n%swant neither field", got)
+	}
+	if got := newWorld(t).request(text); strings.Count(got, "/admin") != 2 {
+		t.Errorf("without a restriction, the node gets\n%swant both fields", got)
+	}
+}

@@ -1,0 +1,78 @@
+package route
+
+import (
+	"strings"
+	"testing"
+
+	"roost/internal/core"
+)
+
+func TestRouteThatKeepsClientsOutCoversThePathsBelow(t *testing.T) {
+	for _, c := range []struct{ pattern, refused, open string }{
+		{"/admin", "/admin /admin/ /admin/users /ADMIN/a/b /admin%2Fa", "/ /admins /x/admin"},
+		{"/admin/", "/admin /admin/users", "/admins"},
+		{"/u/{id}", "/u/1 /u/1/photo", "/u /x/1"},
+		{"/", "/ //", "/a"},
+		{"/{page}", "/a", "/a/b"},
+		{`~\.php$`, "/a.php /a.php/x /x/a.PHP./y/z /a.php%2Fx", "/a.phpx/y /php/x"},
+		{`~^/[^/]*$`, "/ /a", "/a/b"},
+	} {
+		for _, indexed := range []bool{false, true} {
+			rt := &core.Route{Name: c.pattern}
+			add := AddPattern
+			text, isRegexp := strings.CutPrefix(c.pattern, "~")
+			if isRegexp {
+				add = AddRegexp
+			}
+			if err := add(&rt.Match, text); err != nil {
+				t.Fatal(err)
+			}
+			CoverSubtrees(restricted(rt))
+			lv := listenerWith(rt)
+			if indexed {
+				lv.ByPath = indexPaths(lv.Routes)
+			}
+			for want, targets := range map[string]string{c.pattern: c.refused, "last": c.open} {
+				for target := range strings.FieldsSeq(targets) {
+					if got := Match(lv, request("GET", "h", target, nil)).Name; got != want {
+						t.Errorf("with %s restricted, indexed %t: Match(%s) = route %s, want %s", c.pattern, indexed, target, got, want)
+					}
+				}
+			}
+		}
+	}
+}
+
+func TestPathBelowAForwardAuthRouteIsNotAmbiguous(t *testing.T) {
+	guard := routeFor(t, "/admin")
+	guard.Auth = &core.Auth{PoolID: "login"}
+	CoverSubtrees(guard)
+	lv := listenerWith(guard)
+	for target, want := range map[string]bool{"/admin/users": false, "/ADMIN/users": true} {
+		r := request("GET", "h", target, nil)
+		own := Match(lv, r)
+		if got := IsAmbiguous(own, guard, r); own == guard || !r.Covered || got != want {
+			t.Errorf("%s: route %s, covered %t, ambiguous %t; want the last route, covered, and ambiguous: %t", target, own.Name, r.Covered, got, want)
+		}
+	}
+}
+
+func TestRateLimitDoesNotCoverThePathsBelow(t *testing.T) {
+	rt := routeFor(t, "/login")
+	rt.Rates = []core.Rate{{Count: 1}}
+	CoverSubtrees(rt)
+	r := request("GET", "h", "/login/logo.png", nil)
+	if Match(listenerWith(rt), r); r.Covered {
+		t.Error("the limit of /login covers /login/logo.png, want it not to")
+	}
+}
+
+func TestExceptionFromAnAllowListDoesNotReachThePagesBelowIt(t *testing.T) {
+	lv := listenerWith(routeFor(t, "/items/{id}"), restricted(routeFor(t, "/items/*")))
+	for target, want := range map[string]string{"/items/5": "/items/{id}", "/items/5;jsessionid=a": "/items/{id}", "/items/%235": "/items/{id}",
+		"/items/5%2Fedit": "/items/*", `/items/5\edit`: "/items/*"} {
+		if got := Match(lv, request("GET", "h", target, nil)).Name; got != want {
+			t.Errorf("Match(%s) = route %s, want %s", target, got, want)
+		}
+	}
+}
