@@ -4,7 +4,9 @@ import (
 	"errors"
 	"flag"
 	"io"
+	"net/netip"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -101,7 +103,9 @@ func TestManagementAPIListensOnDocumentedAddresses(t *testing.T) {
 		beside string
 	}{
 		{"", true, ""},
-		{"-listen 10.0.0.1:9000", true, ":8081"},
+		{"-listen 10.0.0.1:9000", true, "10.0.0.1:8081"},
+		{"-listen [::1]:9000", true, "[::1]:8081"},
+		{"-listen 9000", true, ":8081"},
 		{"-listen 0.0.0.0:8081", true, ""},
 		{"-listen 8081", true, ""},
 		{"-listen :9000 -mgmt-listen :9000", true, ""},
@@ -132,20 +136,43 @@ func TestNodesCanBeAddedOnTrafficListener(t *testing.T) {
 		pools := map[string]string{} // by address and path
 		for _, l := range cfg.Listeners {
 			for _, path := range []string{"/1/lb/nodes", "/r/app/fn"} {
-				if r := route.Match(&core.ListenerView{Routes: l.Routes}, &core.Request{Method: "PUT", Target: path}); r != nil {
+				if r := route.Match(&core.ListenerView{Routes: l.Routes}, &core.Request{Method: "PUT", Target: path, Client: netip.MustParseAddr("127.0.0.1")}); r != nil {
 					pools[l.Address+path] = string(r.PoolID)
 				}
 			}
 		}
 		want := map[string]string{"127.0.0.1:9000/1/lb/nodes": ownPool, "127.0.0.1:9000/r/app/fn": Pool}
 		if beside != "" {
-			want[":8081/1/lb/nodes"], want[":8081/r/app/fn"] = ownPool, ownPool // ownPool responds with 404 for a function's path
+			want["127.0.0.1:8081/1/lb/nodes"], want["127.0.0.1:8081/r/app/fn"] = ownPool, ownPool // ownPool responds with 404 for a function's path
 		}
 		for _, path := range []string{"/1/lb/nodes", "/r/app/fn"} {
 			delete(pools, "unix:/tmp/fnlb/inner.sock"+path)
 		}
 		if !reflect.DeepEqual(pools, want) {
 			t.Errorf("with the extra listener %q: pools by address and path = %v, want %v", beside, pools, want)
+		}
+	}
+}
+
+func TestPublicClientsMayUseTheAPIOnlyAtAnAddressThatWasNamedForIt(t *testing.T) {
+	for args, wantPublic := range map[string]bool{"": false, "-listen :9000": false, "-mgmt-listen :8081": true, "-mgmt-listen :8082": true} {
+		f, err := Parse(strings.Fields(args+" -rewrite-endpoints=false"), none, io.Discard)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text, _ := f.Config(SocketsIn("/tmp/fnlb", 7), f.Beside(), "info")
+		cfg, diags := config.Parse("fnlb", text)
+		if cfg == nil || len(diags) > 1 { // the pool has no nodes yet
+			t.Fatalf("flags %q: diagnostics %v, want a valid configuration", args, diags)
+		}
+		for client, want := range map[string]bool{"::1": true, "172.17.0.2": true, "192.0.2.7": wantPublic} {
+			reachesAPI := func(l core.Listener) bool {
+				rt := route.Match(&core.ListenerView{Routes: l.Routes}, &core.Request{Method: "PUT", Target: "/1/lb/nodes", Client: netip.MustParseAddr(client)})
+				return rt.PoolID == ownPool
+			}
+			if got := slices.ContainsFunc(cfg.Listeners, reachesAPI); got != want {
+				t.Errorf("flags %q: client %s reaches the API: %t, want %t", args, client, got, want)
+			}
 		}
 	}
 }

@@ -123,8 +123,8 @@ func Run(ctx context.Context, f *Flags, version string, stderr io.Writer) (err e
 	if err != nil {
 		return err
 	}
-	if f.Beside() != "" {
-		log.Info("the API under /1/lb/ requires no token; use -mgmt-listen to serve it on a separate address", "answers at", strings.TrimSpace(f.Listen+" "+beside))
+	if f.MgmtListen == "" {
+		log.Info("the API under /1/lb/ requires no token, and admits loopback and private clients; use -mgmt-listen to choose its address and admit all", "answers at", strings.TrimSpace(f.Listen+" "+beside))
 	}
 
 	// The internal servers outlive ctx, because draining requests may need them.

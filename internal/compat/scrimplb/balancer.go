@@ -99,8 +99,8 @@ func (b *Balancer) HasServed() bool { return b.hasServed.Load() }
 // Describe adds the announced applications and gossip warnings to s.
 func (b *Balancer) Describe(s *core.Status) {
 	s.Announced = b.served.Load().Status
-	if !b.member.keyed {
-		s.Reload.Warnings = append(slices.Clip(s.Reload.Warnings), core.Mistake{Code: "clear_text", Message: clearText})
+	if gate := b.member.gate; gate != nil {
+		s.Reload.Warnings = slices.Concat(s.Reload.Warnings, []core.Mistake{{Code: "clear_text", Message: clearText}}, gate.warnings())
 	}
 }
 
