@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"roost/internal/core"
 	"roost/internal/format/human"
 )
 
@@ -193,7 +194,7 @@ func (m *Machine) handleUnexpectedExit(e Ended) Then {
 	how += " after " + human.DurationRounded(time.Duration(m.now-m.Started))
 	words := ", with no output"
 	if e.ExitReason != "" {
-		words = "; last output: " + e.ExitReason
+		words = core.OutputMark + e.ExitReason
 	}
 	clean := e.Signal == "" && e.Status == 0
 	switch stable := m.Listened > 0 && m.past(m.Listened, stableTime); {

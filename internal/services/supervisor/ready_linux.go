@@ -265,7 +265,7 @@ func (i *instance) checkCommand(ctx context.Context, of core.Service, command []
 	}
 	text, _ := io.ReadAll(io.NewSectionReader(output, 0, 4<<10))
 	if words := lifecycle.ExitReason(string(text)); words != "" {
-		return fmt.Errorf("%s %v: %s", command[0], exit, words)
+		return fmt.Errorf("%s %v%s%s", command[0], exit, core.OutputMark, words)
 	}
 	return fmt.Errorf("%s %v", command[0], exit)
 }

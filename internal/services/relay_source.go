@@ -1,0 +1,53 @@
+package services
+
+import (
+	"net"
+	"net/netip"
+	"time"
+)
+
+// addressLife is how long relaySource uses an address before it lists the interfaces again.
+const addressLife = 5 * time.Second
+
+// relaySource chooses the address from which a client is relayed to its program. Programs such as Redis trust
+// loopback, so a client from another host must not appear to come from there.
+type relaySource struct {
+	machine func() ([]net.Addr, error) // as net.InterfaceAddrs
+	own     netip.Addr                 // an IPv4 address of this machine, for IPv6 clients
+	foundAt time.Time
+}
+
+// of returns the source for a client that has connected from one address to another, or nil for loopback.
+// Programs are reached at 127.0.0.1, so the result is an IPv4 address.
+func (s *relaySource) of(from, to net.Addr) net.Addr {
+	source := ipOf(to)
+	switch {
+	case ipOf(from).IsLoopback():
+		return nil
+	case !source.Is4() || source.IsLoopback():
+		source = s.ownAddress()
+	}
+	return net.TCPAddrFromAddrPort(netip.AddrPortFrom(source, 0))
+}
+
+// ownAddress returns 127.0.0.2 on a machine without any other IPv4 address. Most programs trust only 127.0.0.1.
+func (s *relaySource) ownAddress() netip.Addr {
+	if s.own.IsValid() && time.Since(s.foundAt) < addressLife {
+		return s.own
+	}
+	s.foundAt = time.Now()
+	s.own = netip.AddrFrom4([4]byte{127, 0, 0, 2})
+	all, _ := s.machine()
+	for _, a := range all {
+		if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr().Is4() && p.Addr().IsGlobalUnicast() {
+			s.own = p.Addr()
+			break
+		}
+	}
+	return s.own
+}
+
+func ipOf(a net.Addr) netip.Addr {
+	tcp, _ := a.(*net.TCPAddr)
+	return tcp.AddrPort().Addr().Unmap()
+}
