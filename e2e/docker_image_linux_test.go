@@ -137,7 +137,7 @@ func testDockerSourceInAContainer(t *testing.T, e *dockerEngine) {
 func testComposeExample(t *testing.T, e *dockerEngine) {
 	e.needCompose(t)
 	dir := files(shortDir(t))
-	for _, name := range []string{"compose.yaml", "roost.yaml"} {
+	for _, name := range []string{"compose.yaml", "roost.yaml", "docker.yaml"} {
 		if err := os.Chmod(dir.write(t, name, []byte(readText(t, "../examples/compose", name))), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -187,6 +187,15 @@ func testComposeExample(t *testing.T, e *dockerEngine) {
 		t.Errorf("health of Roost's container = %q, want healthy", health)
 	}
 	awaitUsed(3)
+	if mounts := e.docker(t, "inspect", "--format", "{{.Mounts}}", "shop-roost-1"); strings.Contains(mounts, "docker.sock") {
+		t.Errorf("the public container has the mounts %s, want none of Docker's socket", mounts)
+	}
+	filter := "http://" + e.docker(t, "inspect", "--format", "{{range .NetworkSettings.Networks}}{{.IPAddress}}{{end}}", "shop-docker-api-1") + ":2375"
+	for path, want := range map[string]int{"/containers/json": 200, "/containers/shop-roost-1/json": 404, "/info": 404} {
+		if status, _ := e.fetch(t, filter+path); status != want {
+			t.Errorf("GET %s through docker-api: status %d, want %d", path, status, want)
+		}
+	}
 	compose("up", "--detach", "--scale", "app=4")
 	awaitUsed(4)
 	compose("up", "--detach", "--scale", "app=2")

@@ -1,5 +1,5 @@
 # Programs on this host that start with their first connection, stop when they are idle, and accept connections themselves.
-# See docs/uses/services.md. On a laptop `roost run --listen :8080 --port 3000 -- node server.js` does the same without a file.
+# See docs/uses/services.md. On a laptop `roost run --port 3000 -- node server.js` does the same without a file.
 listeners:
   shop: { address: ":8080", service: shop }
   files: { address: ":8081", service: files }

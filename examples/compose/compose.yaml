@@ -9,11 +9,24 @@ services:
       - "127.0.0.1:7070:7070" # the web page; keep it on 127.0.0.1, because it has no TLS
     volumes:
       - ./roost.yaml:/etc/roost/roost.yaml:ro
-      - /var/run/docker.sock:/var/run/docker.sock
       - state:/var/lib/roost
+    environment: { DOCKER_HOST: "tcp://docker-api:2375" }
+    networks: [ default, docker-api ]
+    depends_on: { docker-api: { condition: service_healthy } }
+    stop_grace_period: 30s # Roost drains for up to 25 s
+    restart: unless-stopped
+
+  # Docker's socket gives the power of root, so only this container has it. It lets Roost list containers, and nothing else.
+  docker-api:
+    image: roost
+    build: { context: ../.., dockerfile: packaging/Dockerfile }
+    command: [ serve, --config, /etc/roost/roost.yaml, --drain, 1s ]
+    volumes:
+      - ./docker.yaml:/etc/roost/roost.yaml:ro
+      - /var/run/docker.sock:/var/run/docker.sock
     # Roost does not run as root, so it needs the socket's group.
     group_add: [ "${DOCKER_GID:?set it to the output of: stat -c %g /var/run/docker.sock}" ]
-    stop_grace_period: 30s # Roost drains for up to 25 s
+    networks: [ docker-api ]
     restart: unless-stopped
 
   app:
@@ -21,6 +34,9 @@ services:
     labels: { roost.pool: app }
     deploy: { replicas: 3 }
     restart: unless-stopped
+
+networks:
+  docker-api: { internal: true }
 
 volumes:
   state:
