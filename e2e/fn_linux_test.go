@@ -196,12 +196,38 @@ func countFnStarts(b *testing.B, startBalancer func(*fnSite, *testing.B)) int {
 	return starts
 }
 
-// BenchmarkFnRecipe checks the behaviour of the manual's recipe. It is a benchmark because it needs
-// -fnserver and over a minute.
+// BenchmarkFnRecipe checks the behaviour of the manual's recipe, and of "roost fnlb". It is a benchmark
+// because it needs -fnserver and over a minute.
 func BenchmarkFnRecipe(b *testing.B) {
 	b.Run("calls", checkFnCalls)
 	b.Run("refusal", checkFnRefusal)
 	b.Run("fixed-set", checkFnFixedSet)
+	b.Run("fnlb", checkFnBehindFnlb)
+}
+
+// checkFnBehindFnlb replaces the only server through fnlb's API, and calls a function before and after.
+func checkFnBehindFnlb(b *testing.B) {
+	s := newFnSite(b, 2)
+	invoke := fnFront + "/invoke/" + s.addFunction(b, "orders", "/orders")
+	start(b, s.command(roostBinary(b), "fnlb", "--listen", "127.0.0.1:8080", "--nodes", s.nodes[0]))
+	s.awaitServer(b, fnFront)
+	s.post(b, invoke, "", http.StatusOK)
+
+	change := func(method, node string) {
+		resp, body, err := do(s.client, method, fnFront+"/1/lb/nodes", fmt.Appendf(nil, `{"node":%q}`, node))
+		if err != nil || resp.StatusCode != http.StatusOK {
+			b.Fatalf("%s of the node %s = %q, %v; want 200", method, node, body, err)
+		}
+	}
+	change(http.MethodPut, s.nodes[1])
+	change(http.MethodDelete, s.nodes[0])
+	waittest.Until(b, func() string {
+		s.post(b, invoke, "", http.StatusOK)
+		if servers, _, _ := s.events.stdout.from(0); !slices.Equal(servers, s.nodes) {
+			return fmt.Sprintf("the servers %v started containers, want %v", servers, s.nodes)
+		}
+		return ""
+	})
 }
 
 func checkFnCalls(b *testing.B) {
