@@ -79,12 +79,20 @@ func roost(s setup) ([]string, map[string]string, []string) {
 	return []string{"serve", "-c", conf}, map[string]string{conf: b.String()}, env
 }
 
+// keeps returns the pools' setting keeps, or "" for its default. Most cases have a cache whatever the key, like the peers' hashes.
+func (s setup) keeps() string {
+	if s.c.Keeps != "" || s.c.GuessesKeeps || s.cookie {
+		return s.c.Keeps
+	}
+	return "cache"
+}
+
 func roostPools(b *strings.Builder, s setup) {
 	b.WriteString("pools:\n")
 	if s.c.Pools > 0 {
 		settings := ""
-		if s.c.Keeps != "" {
-			settings = "keeps: " + s.c.Keeps + ", "
+		if keeps := s.keeps(); keeps != "" {
+			settings = "keeps: " + keeps + ", "
 		}
 		if s.c.Kind != Checking {
 			settings += "health: { probe: none }, "
@@ -104,11 +112,8 @@ func roostPools(b *strings.Builder, s setup) {
 		} else if s.c.Kind != Checking {
 			b.WriteString("    health: { probe: none }\n")
 		}
-		if s.c.Keeps != "" {
-			fmt.Fprintf(b, "    keeps: %s\n", s.c.Keeps)
-		}
-		if s.c.Agent {
-			b.WriteString("    keeps: cache\n") // whatever the key, so that only its cost is compared
+		if keeps := s.keeps(); keeps != "" {
+			fmt.Fprintf(b, "    keeps: %s\n", keeps)
 		}
 		if s.c.NodeTLS {
 			fmt.Fprintf(b, "    tls: { ca: %q, server_name: %s }\n", s.tls.cert, host)

@@ -47,7 +47,7 @@ func sendUniqueKeys(t *testing.T) *balancer {
 admin: { listen: ADMIN }
 listeners: { web: { address: "127.0.0.1:0" } }
 routes: [ { key: "query:id", pool: fn } ]
-pools: { fn: { nodes: [ %q ] } }
+pools: { fn: { nodes: [ %q ], keeps: cache } }
 `, echoes(t, 1)[0]))
 	client := newClient(t, false)
 	id := 0

@@ -19,7 +19,7 @@ listeners:
 pools:
   default:
     health: { probe: none }
-    remember: 10m
+    keeps: conversations
     nodes: [ %s ]
 gossip: %s
 store: "%s"

@@ -64,7 +64,7 @@ listeners:
   set: { address: "127.0.0.3:0", protocol: tcp, tcp_keepalive: 30m }
   never: { address: "127.0.0.4:0", protocol: tcp, tcp_keepalive: off }
 routes: [ { match: { listener: plain }, pool: shared }, { match: { listener: [ devices, set, never ] }, pool: fleet } ]
-pools: { shared: { nodes: [ %q ] }, fleet: { nodes: [ %[1]q ], owner: available } }`, lineEcho(t)))
+pools: { shared: { nodes: [ %q ] }, fleet: { nodes: [ %[1]q ], keeps: rooms } }`, lineEcho(t)))
 	for listener, want := range map[string]string{"plain": `keepalive,\d[\d.]*(ms|sec)?,`, "devices": "keepalive,(119|120)min", "set": "keepalive,(29|30)min", "never": `^[^(]*$`} {
 		echoed(dialDevice(t, b.addrs[listener]))
 		waittest.Until(t, func() string {
@@ -112,7 +112,7 @@ listeners:
     protocol: tcp
     tls: { certificates: [ { cert: %[1]s/ca.pem, key: %[1]s/ca.key } ], client_auth: required, client_ca: %[1]s/ca.pem, client_crl: %[1]s/crl.pem, ciphers: "default:AES128-SHA256" }
 routes: [ { key: "cert:cn", redirect_to_node: { when: start } } ]
-pools: { fleet: { nodes: [ %[2]q ], owner: available } }`, dir, lineEcho(t)))
+pools: { fleet: { nodes: [ %[2]q ], keeps: rooms } }`, dir, lineEcho(t)))
 	cert, err := tls.LoadX509KeyPair(filepath.Join(dir, "meter.pem"), filepath.Join(dir, "meter.key"))
 	if err != nil {
 		t.Fatal(err)

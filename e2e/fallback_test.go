@@ -23,10 +23,10 @@ func TestFallbackWhileNoNodeIsHealthy(t *testing.T) {
 	wanted := map[string]string{}
 	routes := "routes:\n"
 	for fallback, want := range map[string]string{"try": "main", "refuse": "503", "sorry": "sorry"} {
-		for _, owner := range []string{"none", "available"} {
-			name := fallback + "-" + owner
+		for _, keeps := range []string{"cache", "rooms"} {
+			name := fallback + "-" + keeps
 			routes += fmt.Sprintf("  - { match: { host: %s }, pool: %[1]s }\n", name)
-			config += fmt.Sprintf("  %s: { nodes: [ %q ], owner: %s, fallback: %s, health: { probe: /healthz, interval: 100ms } }\n", name, ln.Addr(), owner, fallback)
+			config += fmt.Sprintf("  %s: { nodes: [ %q ], keeps: %s, fallback: %s, health: { probe: /healthz, interval: 100ms } }\n", name, ln.Addr(), keeps, fallback)
 			wanted[name] = want
 		}
 	}

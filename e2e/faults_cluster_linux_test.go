@@ -36,12 +36,12 @@ routes:
   - { match: { path: "/tenants/{key}" }, key: "{key}", pool: tenants }
   - { match: { path: /generation$generation }, pool: web }
 pools:
-  web: { nodes: [ n1=$n1, n2=$n2, n3=$n3 ], $common, spread: off }
-  rooms: { nodes: [ n1=$n1, n2=$n2, n3=$n3 ], $common, owner: available }
-  strict: { nodes: [ n1=$n1, n2=$n2, n3=$n3 ], $common, owner: strict }
-  chat: { nodes: [ n2=$n2, n3=$n3 ], $common, remember: 1h, spread: off }
-  calm: { nodes: [ n2=$n2, n3=$n3 ], $common, owner: available }
-  agents: { nodes: [], $common, owner: available }
+  web: { nodes: [ n1=$n1, n2=$n2, n3=$n3 ], $common, keeps: cache, spread: off }
+  rooms: { nodes: [ n1=$n1, n2=$n2, n3=$n3 ], $common, keeps: rooms }
+  strict: { nodes: [ n1=$n1, n2=$n2, n3=$n3 ], $common, keeps: rooms, strict: true }
+  chat: { nodes: [ n2=$n2, n3=$n3 ], $common, keeps: conversations, remember: 1h, spread: off }
+  calm: { nodes: [ n2=$n2, n3=$n3 ], $common, keeps: rooms }
+  agents: { nodes: [], $common, keeps: rooms }
   sessions: { nodes: [ n2=$n2, n3=$n3, n4=$n4 ], $common, keeps: sessions, new_keys: by_table }
   tenants: { nodes: [ n2=$n2, n3=$n3, n4=$n4 ], $common, keeps: rooms, moves: { when: idle, remember: 8760h, grace: $grace } }
 gossip: { listen: "$ip:7946", member: $member, key: "$gossipKey", join: [ $join ] }

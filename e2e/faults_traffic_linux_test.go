@@ -28,7 +28,7 @@ type symptom int
 const (
 	anyFailure        symptom = iota
 	refusedConnection         // by a balancer that is starting
-	strictRefusal             // a 503 in the pool with "owner: strict"
+	strictRefusal             // a 503 in the pool with "strict: true"
 	ownerFailure              // an error status in a pool whose keys n1 can own
 	movedConversation         // a remembered key reaches another node
 	statefulFailure           // an error status in a pool with n4

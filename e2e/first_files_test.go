@@ -1,15 +1,11 @@
 package e2e
 
 import (
-	"context"
-	"fmt"
 	"net/http"
 	"regexp"
 	"strings"
 	"sync"
 	"testing"
-
-	"roost/internal/testkit/waittest"
 )
 
 // A browser loads a page with six requests at once.
@@ -47,26 +43,4 @@ func TestFirstFilesOfTheManualKeepParallelRequestsTogether(t *testing.T) {
 			t.Errorf("%s: the requests of one key reached the nodes %v, want one node", page, reached)
 		}
 	}
-}
-
-func TestGuessedCacheIsVisible(t *testing.T) {
-	t.Parallel()
-	b := serve(t, "--nodes", nodeList(echoes(t, 2)...), "--key", "query:user")
-	awaitLine(t, b.child, "keeps a cache only by default")
-	client := newClient(t, false)
-	awaitShare := func(least, most float64) {
-		t.Helper()
-		waittest.For(t, fmt.Sprintf("%v to %v of the requests reach a first home", least, most), func() bool {
-			share := b.status(t).Pools[0].FirstHome
-			return share != nil && *share >= least && *share <= most
-		})
-	}
-	get(t, client, b.url("/?user=ann"))
-	awaitShare(1, 1)
-	traffic := startLoad(t, 100, func(ctx context.Context, c *call) { exchange(ctx, client, b.url("/?user=ann&ms=100"), nil, c) })
-	awaitShare(0.3, 0.8)
-	if out := b.must(t, "status"); !strings.Contains(out, "keeps a cache only by default") || !strings.Contains(out, "first home") {
-		t.Errorf("roost status printed\n%s\nwant the guess and the share of first homes", out)
-	}
-	wantNoFailure(t, traffic.finish(t))
 }

@@ -16,7 +16,7 @@ func TestAnnotationTableGivesTheIntendedKeys(t *testing.T) {
 	rows := map[string]result{
 		"upstream-hash-by: $request_uri":  {"/page?id=7&room=lobby", "rooms"},
 		"upstream-hash-by: $arg_room":     {"lobby", "rooms"},
-		"upstream-hash-by: $remote_addr":  {"203.0.113.9", "cache"},
+		"upstream-hash-by: $remote_addr":  {"203.0.113.9", "sessions"},
 		`upstream-hash-by-subset: "true"`: {"/page", "cache"},
 		"affinity: cookie":                {"r1", "sessions"},
 		"session-cookie-max-age":          {"r1", "sessions"},

@@ -115,7 +115,7 @@ func splitGroups(t testing.TB, owner string) {
 	s.startDevice(t, "meter", device{name: late, group: group})
 	s.await(t, func(r roll) string {
 		if d := r[late]; len(d.stays) == 0 && (owner == "available" || d.tries < 2) {
-			return "the new device has been neither served nor, with owner: strict, refused: " + d.String()
+			return "the new device has been neither served nor, with strict: true, refused: " + d.String()
 		}
 		return ""
 	})
@@ -125,7 +125,7 @@ func splitGroups(t testing.TB, owner string) {
 	for _, d := range s.roll() {
 		for _, stay := range d.stays {
 			if owner == "strict" && d.balancer == 0 && stay.from.After(cut) {
-				t.Errorf("the minority accepted a connection despite owner: strict: %v", d)
+				t.Errorf("the minority accepted a connection despite strict: true: %v", d)
 			}
 		}
 	}

@@ -123,8 +123,8 @@ func startGroups(t testing.TB, setup groupsSetup) *deviceSite {
 	for _, m := range s.members {
 		m.web, m.nodes = ":8080", nodeList(addrs[:setup.nodes]...)
 		m.config = strings.NewReplacer("AUTO", setup.auto, "TEXT", setup.text).Replace(groupsConfig)
-		m.more = fmt.Sprintf("    owner: %s\n    health: { %s }\n    moves: { rate: %d/s, grace: %v }\n",
-			cmp.Or(setup.owner, "available"), cmp.Or(setup.health, "probe: mqtt, port: mqtt"), moveRate, setup.grace)
+		m.more = fmt.Sprintf("    keeps: rooms\n    strict: %t\n    health: { %s }\n    moves: { rate: %d/s, grace: %v }\n",
+			setup.owner == "strict", cmp.Or(setup.health, "probe: mqtt, port: mqtt"), moveRate, setup.grace)
 	}
 	boot(t, s.members...)
 	s.awaitCluster(t)

@@ -164,7 +164,7 @@ pools: { fleet: { nodes: [ %s ], health: { probe: /, interval: 100ms }, %s } }
 func TestIdleGroupsLeaveACrashedNode(t *testing.T) {
 	t.Parallel()
 	a, b := startLineNode(t, "a"), startLineNode(t, "b")
-	pool := "owner: available, moves: { grace: 0s }, limits: { body_timeout: 1h }"
+	pool := "keeps: rooms, moves: { grace: 0s }, limits: { body_timeout: 1h }"
 	lb := serveConfig(t, 1, fmt.Sprintf(linesConfig, "a="+a.addr+", b="+b.addr, pool))
 	keys := groupNames(0, 20)
 	for _, key := range keys {
@@ -184,7 +184,7 @@ func TestIdleGroupsLeaveACrashedNode(t *testing.T) {
 func TestFullNodeKeepsItsConnectionsAndGetsNoNewGroups(t *testing.T) {
 	t.Parallel()
 	a, b := startLineNode(t, "a"), startLineNode(t, "b")
-	lb := serveConfig(t, 1, fmt.Sprintf(linesConfig, "a="+a.addr+", b="+b.addr, "owner: available, moves: { grace: 0s }"))
+	lb := serveConfig(t, 1, fmt.Sprintf(linesConfig, "a="+a.addr+", b="+b.addr, "keeps: rooms, moves: { grace: 0s }"))
 	clients := map[string]lineClient{}
 	nodes := map[string]string{}
 	for _, key := range groupNames(0, 20) {
@@ -221,7 +221,7 @@ func TestIdleGroupsStayThroughARestartAndAJoin(t *testing.T) {
 	c := startLineNode(t, "c")
 	state := shortDir(t)
 	admin := porttest.Free(t)
-	file := fileWith(t, strings.ReplaceAll(fmt.Sprintf(linesConfig, "a="+a.addr+", b="+b.addr, "owner: available"), "ADMIN", admin))
+	file := fileWith(t, strings.ReplaceAll(fmt.Sprintf(linesConfig, "a="+a.addr+", b="+b.addr, "keeps: rooms"), "ADMIN", admin))
 	lb := launchIn(t, 1, state, admin, "-c", file)
 	keys := groupNames(0, 100)
 	began := nodesOfKeys(t, lb.addr, keys)
@@ -246,7 +246,7 @@ func TestDrainWhenIdleWaitsForKeysInUse(t *testing.T) {
 admin: { listen: ADMIN }
 listeners: { web: { address: "127.0.0.1:0" } }
 routes: [ { key: host } ]
-pools: { default: { owner: available, nodes: [ a=%s, b=%s ], moves: { when: idle, remember: 4s } } }
+pools: { default: { keeps: rooms, nodes: [ a=%s, b=%s ], moves: { when: idle, remember: 4s } } }
 `, nodeWithBody(t, "a"), nodeWithBody(t, "b")))
 	var running []string
 	for _, room := range groupNames(0, 100) {
@@ -294,7 +294,7 @@ pools: { default: { owner: available, nodes: [ a=%s, b=%s ], moves: { when: idle
 func TestLargeGroupThatMovesIsNamedInEvents(t *testing.T) {
 	t.Parallel()
 	a, b := startLineNode(t, "a"), startLineNode(t, "b")
-	lb := serveConfig(t, 1, fmt.Sprintf(linesConfig, "a="+a.addr+", b="+b.addr, "owner: available"))
+	lb := serveConfig(t, 1, fmt.Sprintf(linesConfig, "a="+a.addr+", b="+b.addr, "keeps: rooms"))
 	var from string
 	for range 300 {
 		from = dialLines(t, lb.addr).node("acme")

@@ -22,7 +22,7 @@ func serveOwners(t *testing.T, listener, key, n1, n2 string) *balancer {
 	return serveConfig(t, 1, fmt.Sprintf(`
 listeners: { in: { address: "127.0.0.1:0", %s } }
 routes: [ { key: %s } ]
-pools: { fleet: { owner: available, nodes: [ "n1=%s", "n2=%s" ] } }
+pools: { fleet: { keeps: rooms, nodes: [ "n1=%s", "n2=%s" ] } }
 log: { access: stdout }
 admin: { listen: "ADMIN" }
 `, listener, key, n1, n2))

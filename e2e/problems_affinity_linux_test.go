@@ -51,38 +51,21 @@ func hideReplicas(t *testing.T) *balancer {
 	return b
 }
 
-// spreadRooms opens many WebSockets of the same rooms at once, in a pool that keeps a cache by default.
-func spreadRooms(t *testing.T) *balancer {
-	slowUpgrade := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		select {
-		case <-time.After(100 * time.Millisecond):
-		case <-r.Context().Done():
-		}
-		w.Header().Set("Connection", "Upgrade")
-		w.Header().Set("Upgrade", "websocket")
-		w.WriteHeader(http.StatusSwitchingProtocols)
-	})
+// overloadOneHome sends many slow requests with one key to a pool that keeps sessions by default.
+func overloadOneHome(t *testing.T) *balancer {
 	b := serveConfig(t, 1, fmt.Sprintf(`
 admin: { listen: ADMIN }
 listeners: { web: { address: "127.0.0.1:0" } }
-routes: [ { key: url } ]
-pools: { docs: { nodes: %q } }
-`, nodeList(newNode(t, slowUpgrade), newNode(t, slowUpgrade), newNode(t, slowUpgrade))))
+routes: [ { key: "query:fn" } ]
+pools: { app: { nodes: %q } }
+`, nodeList(echoes(t, 3)...)))
 	client := newClient(t, false)
-	room := 0
-	repeat(t, 500*time.Millisecond, func() {
-		room++
-		var editors sync.WaitGroup
-		for range 16 {
-			editors.Go(func() {
-				req, _ := http.NewRequest(http.MethodGet, b.url(fmt.Sprint("/doc/", room)), nil)
-				req.Header = http.Header{"Connection": {"Upgrade"}, "Upgrade": {"websocket"}}
-				if resp, err := client.Do(req); err == nil {
-					resp.Body.Close()
-				}
-			})
+	repeat(t, 10*time.Millisecond, func() {
+		var callers sync.WaitGroup
+		for range 20 {
+			callers.Go(func() { do(client, http.MethodGet, b.url("/?fn=resize&ms=1000"), nil) })
 		}
-		editors.Wait()
+		callers.Wait()
 	})
 	return b
 }

@@ -85,7 +85,7 @@ routes:
   - { match: { listener: starved }, pool: portless }
   - { match: { path: /keyed }, key: "query:key", on_missing_key: reject, pool: app }
   - { match: { path: /device }, key: { from: "query:id", look_up: "http://%s/groups/{key}" }, pool: app }
-  - { match: { path: /ok }, pool: app }
+  - { match: { path: /ok }, key: path, pool: app }
   - { match: { path: /private }, auth: { pool: portless, path: /check }, respond: 204 }
 pools:
   app: { nodes: [ %[4]q ] }
@@ -129,7 +129,7 @@ routes:
 pools:
   full: { nodes: [ %q ], limits: { in_flight: 1, head_timeout: 1h }, queue: { length: 0 } }
   failing: { nodes: [ %q ], health: { burst: 0 } }
-  busy: { nodes: [ "b1=%[1]s", "b2=%[3]s" ], spread: false, limits: { in_flight: 1, head_timeout: 1h } }
+  busy: { nodes: [ "b1=%[1]s", "b2=%[3]s" ], keeps: cache, spread: false, limits: { in_flight: 1, head_timeout: 1h } }
 `, newNode(t, node), failingNode(t), newNode(t, node)))
 	client := newClient(t, false)
 	hold := func(path string) (release func()) {
@@ -234,10 +234,10 @@ routes:
   - { match: { listener: serving }, pool: serving }
   - { match: { listener: split }, pool: split }
 pools:
-  waiting: { owner: available, nodes: [ "w1=%[4]s" ], moves: { grace: 1h } }
-  serving: { owner: available, nodes: [ "v1=%[5]s" ], health: { probe: /healthz } }
-  full: { owner: available, nodes: [ "f1=%[6]s" ], health: { probe: /healthz } }
-  split: { owner: available, nodes: [ "s1=%[2]s", "s2=%[3]s" ], moves: { %[7]s } }
+  waiting: { keeps: rooms, nodes: [ "w1=%[4]s" ], moves: { grace: 1h } }
+  serving: { keeps: rooms, nodes: [ "v1=%[5]s" ], health: { probe: /healthz } }
+  full: { keeps: rooms, nodes: [ "f1=%[6]s" ], health: { probe: /healthz } }
+  split: { keeps: rooms, nodes: [ "s1=%[2]s", "s2=%[3]s" ], moves: { %[7]s } }
 `, admin, nodes[0], nodes[1], doomed.addr, serving, full, splitMoves))
 	}
 	b := launch(t, 3, admin, "-c", config("every: off"))
@@ -290,7 +290,7 @@ func losePartner(t *testing.T) *balancer { return loseOtherVoters(t, 2) }
 func loseOtherVoters(t *testing.T, voters int) *balancer {
 	ms := newMembers(t, "sqlite", nodeList(echoes(t, 1)...))[:voters]
 	for _, m := range ms {
-		m.config = strings.Replace(memberConfig, "health: { probe: /healthz }", "owner: strict", 1)
+		m.config = strings.Replace(memberConfig, "health: { probe: /healthz }", "keeps: rooms\n    strict: true", 1)
 	}
 	boot(t, ms...)
 	agree(t, ms)
@@ -338,7 +338,7 @@ func cutOffNode(t *testing.T) *balancer {
 	}))
 	ms := newMembers(t, "sqlite", nodeList(node))[:2]
 	for _, m := range ms {
-		m.config = strings.Replace(memberConfig, "probe: /healthz }", "probe: /healthz, host: "+m.name+" }\n    owner: available", 1)
+		m.config = strings.Replace(memberConfig, "probe: /healthz }", "probe: /healthz, host: "+m.name+" }\n    keeps: rooms", 1)
 	}
 	ms[1].more = `routes: [ { key: "query:room" } ]`
 	boot(t, ms...)

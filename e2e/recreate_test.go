@@ -22,7 +22,7 @@ func TestSingleBalancerKeepsItsMajorityUnderANewName(t *testing.T) {
 		admin := porttest.Free(t)
 		config := fmt.Sprintf(`
 listeners: { web: { address: "127.0.0.1:0" } }
-pools: { app: { nodes: [ %q ], owner: strict } }
+pools: { app: { nodes: [ %q ], keeps: rooms, strict: true } }
 gossip: { member: %s, listen: %q, key: %q }
 admin: { listen: %q }
 `, node, name, porttest.Free(t), key, admin)

@@ -34,7 +34,7 @@ routes:
   - { match: { listener: web }, key: path, pool: rooms }
 pools:
   rooms:
-    owner: available
+    keeps: rooms
     nodes: [ n1=10.77.0.4:80, n2=10.77.0.5:80, n3=10.77.0.6:80 ]
     health: { interval: 500ms, timeout: 300ms, slow_start: 0s }
     limits: { head_timeout: 1s, connect_timeout: 1s }
@@ -45,7 +45,7 @@ pools:
     limits: { head_timeout: 1s, connect_timeout: 1s }
     retry: { on_timeout: true }
   lines:
-    owner: available
+    keeps: rooms
     nodes: [ n1=10.77.0.4:90, n2=10.77.0.5:90, n3=10.77.0.6:90 ]
     health: { interval: 500ms, timeout: 300ms, slow_start: 0s }
     limits: { connect_timeout: 1s }

@@ -25,14 +25,13 @@ listeners:
 routes:
   - { match: { host: closed.test }, pool: empty }
   - { match: { host: "*.shop.test", path: "/api/*" }, pool: b }
-  - { match: { host: method.test, methods: [ PUT ] }, pool: b }
   - { match: { path: /strict }, key: "cookie:room", on_missing_key: reject, pool: a }
   - { match: { path: "/quick/*" }, pool: quick }
   - { match: { path: /public }, request_headers: { X-Forwarded-Host: public.test }, pool: a }
   - { match: { path: /inner }, request_headers: { Host: inner.test }, pool: a }
-  - { match: { host: [ a.test, method.test, "*.shop.test" ] }, pool: a }
+  - { match: { host: [ a.test, "*.shop.test" ] }, pool: a }
 pools:
-  a: { nodes: [ %q ] }
+  a: { nodes: [ %q ], keeps: cache }
   b: { nodes: [ %q ] }
   quick: { nodes: [ %[2]q ], limits: { head_timeout: 500ms, body_timeout: 500ms } }
   empty: { nodes: [] }
@@ -60,7 +59,6 @@ func comparedRequests() []comparedRequest {
 		{name: "no node", head: "GET / HTTP/1.1\nHost: closed.test", want: "503"},
 		{name: "no key", head: "GET /strict HTTP/1.1\nHost: a.test", want: "400"},
 		{name: "key", head: "GET /strict HTTP/1.1\nHost: a.test\nCookie: room=1", want: "200 a"},
-		{name: "method", head: "PUT / HTTP/1.1\nHost: method.test\nContent-Length: 0", want: "200 b", differs: map[string]string{"nginx": "by host and path"}},
 		{name: "body", head: "POST / HTTP/1.1\nHost: a.test\nContent-Length: 5", body: "hello", want: "body=5"},
 		{name: "chunked body", head: "POST / HTTP/1.1\nHost: a.test\nTransfer-Encoding: chunked", body: "5\r\nhello\r\n0\r\n\r\n", want: "body=5"},
 		{name: "large body", head: "POST / HTTP/1.1\nHost: a.test\nContent-Length: 2000", body: strings.Repeat("x", 2000), want: "413", differs: map[string]string{"haproxy": "limits.body"}},

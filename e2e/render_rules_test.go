@@ -44,8 +44,8 @@ routes:
   - { match: { path: /push/* }, rewrite: /* }
   - { match: { path: "/u/{user}/*" }, rewrite: "/users/{user}/files/*" }
   - match: { path: /edit }
-    request_headers: { X-Both: route, X-Text: %[5]q, +X-List: two, Host: node.test, X-Id: "{request_id}" }
-    response_headers: { X-Frame: "", X-Route: %[5]q, +X-Node: balancer }
+    request_headers: { X-Both: route, X-Text: !!str %[5]q, +X-List: two, Host: node.test, X-Id: "{request_id}" }
+    response_headers: { X-Frame: "", X-Route: !!str %[5]q, +X-Node: balancer }
   - { match: { path: "/p/{pad}" }, request_headers: { X-Pad: "" } }
   - { match: { path: /bare }, response_headers: { X-Frame: "" } }
   - { match: { path: "/{page}" } }

@@ -35,7 +35,7 @@ routes:
   - { match: { path: "/rooms/*" }, key: [ "header:X-Room", "query:room", "path[1]" ], pool: fn }
   - { match: { path: /strict }, key: "cookie:room", on_missing_key: reject, pool: fn }
 pools:
-  fn: { nodes: [ %s ] }
+  fn: { nodes: [ %s ], keeps: cache }
   empty: { nodes: [ "docker:app=none" ] }
 `, addr, `"`+strings.Join(nodes, `", "`)+`"`)
 			if notes := startRendered(t, name, addr, dir, conf); !strings.Contains(notes, "note: the nodes of docker:app=none are discovered at run time") {

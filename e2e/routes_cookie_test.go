@@ -66,7 +66,7 @@ func TestCrossSitePostDoesNotOverwriteTheStickyCookie(t *testing.T) {
 	t.Parallel()
 	b := serveConfig(t, 1, fmt.Sprintf(`
 listeners: { web: { address: "127.0.0.1:0" } }
-routes: [ { key: "cookie:lb", on_missing_key: set_cookie } ]
+routes: [ { key: "cookie:lb", on_missing_key: set_cookie, cookie: { same_site: lax } } ]
 pools: { shop: { nodes: [ %q, %q ] } }
 admin: { listen: "ADMIN" }`, newNode(t, inspect("n1")), newNode(t, inspect("n2"))))
 	p := startChromium(t).newTab(t).open(b.url("/first"))

@@ -141,8 +141,8 @@ func checkEdgeCookie(t *testing.T, c *siteClient) {
 	first := c.get("/").expect(200, "Cache-Control", "private, max-age=60")
 	cookie, err := http.ParseSetCookie(first.Header.Get("Set-Cookie"))
 	if err != nil || cookie.Name != "lb" || !ownCookie.MatchString(cookie.Value) || cookie.Path != "/" || !cookie.HttpOnly || !cookie.Secure ||
-		cookie.SameSite != http.SameSiteLaxMode {
-		t.Fatalf("Set-Cookie = %q, want lb=ID.TAG with Path=/, HttpOnly, Secure and SameSite=Lax", first.Header.Get("Set-Cookie"))
+		cookie.SameSite != http.SameSiteNoneMode {
+		t.Fatalf("Set-Cookie = %q, want lb=ID.TAG with Path=/, HttpOnly, Secure and SameSite=None", first.Header.Get("Set-Cookie"))
 	}
 	for i := range 10 {
 		next := c.get(fmt.Sprint("/page", i), "Cookie", "lb="+cookie.Value).expect(200, "Set-Cookie", "", "Cache-Control", "public, max-age=60")

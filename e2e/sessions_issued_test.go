@@ -267,13 +267,9 @@ func TestMCPRecipeLetsAStreamBeQuietForHours(t *testing.T) {
 	}
 }
 
-func TestIssuedIDsThatClientsEscapeNeedDecode(t *testing.T) {
+func TestIssuedIDsThatClientsEscapeReachTheirNode(t *testing.T) {
 	t.Parallel()
-	advice := regexp.MustCompile("`(key: {.*decode: true })`").FindStringSubmatch(readText(t, "../docs/uses/jobs.md"))
-	if advice == nil {
-		t.Fatal("docs/uses/jobs.md has no key with decode")
-	}
-	recipe := strings.Replace(recipeUnder(t, "jobs.md", "An ID in the body"), `key: "{sessionId}"`, advice[1], 1)
+	recipe := recipeUnder(t, "jobs.md", "An ID in the body")
 	b := balancerFromRecipe(t, strings.ReplaceAll(recipe, "sessionId", "taskId"), issueID(""))
 	for range 20 {
 		var created, polled issuedID

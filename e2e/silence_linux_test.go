@@ -25,6 +25,7 @@ pools:
     nodes: [ n1=%[2]s, n2=%[3]s ]
     health: { interval: 60s, slow_start: 0s }
   multiplexed:
+    keeps: cache
     protocol: h2c
     nodes: [ n1=%[2]s, n2=%[3]s ]
     health: { interval: 60s, slow_start: 0s }

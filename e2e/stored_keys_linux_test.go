@@ -15,7 +15,7 @@ import (
 // storedSessions has remembered keys, sessions with the application's cookie, and sessions with Roost's cookie.
 const storedSessions = `
 pools:
-  remembered: { nodes: [ NODES ], health: { probe: none }, remember: 24h }
+  remembered: { nodes: [ NODES ], health: { probe: none }, keeps: conversations, remember: 24h }
   app: { nodes: [ NODES ], health: { probe: none } }
   own: { nodes: [ NODES ], health: { probe: none } }
 routes:
@@ -112,7 +112,7 @@ const storedRooms = `
 loops: 1 # each loop looks for large groups by itself
 routes: [ { match: { path: "/{kind}/{room}" }, key: "{room}", pool: default } ]
 pools:
-  default: { nodes: [ NODES ], health: { probe: none }, owner: available, moves: { every: "off" } }`
+  default: { nodes: [ NODES ], health: { probe: none }, keeps: rooms, moves: { every: "off" } }`
 
 // fillRooms drains a node with open connections, so that the table gets moved slots, and an exception for a large group.
 func fillRooms(t *testing.T, f *fixture) {
@@ -141,7 +141,7 @@ func checkRooms(t *testing.T, f *fixture) {
 // storedGroups keeps sleeping tenants on their nodes. Only the table and the file groups record where their data lies.
 const storedGroups = `
 pools:
-  tenants: { nodes: [ NODES ], health: { probe: none }, owner: available, moves: { when: idle, remember: 8760h } }`
+  tenants: { nodes: [ NODES ], health: { probe: none }, keeps: rooms, moves: { when: idle, remember: 8760h } }`
 
 func fillGroups(t *testing.T, f *fixture) {
 	m := newStoredMember(t, storedGroups)

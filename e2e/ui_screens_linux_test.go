@@ -133,7 +133,7 @@ func checkDevicePool(t *testing.T, c *chromium) {
 admin: { listen: "ADMIN" }
 listeners: { meters: { address: "127.0.0.1:0", protocol: tcp } }
 routes: [ { key: 'bytes_until:\n', pool: meters } ]
-pools: { meters: { nodes: [ %s ], owner: available, moves: { rate: 500/s } } }
+pools: { meters: { nodes: [ %s ], keeps: rooms, moves: { rate: 500/s } } }
 `, strings.Join(brokers, ", ")))
 	p := c.newPage(t).open(b.loginLink(t).URL)
 	p.awaitText("#noGroups", "No group")

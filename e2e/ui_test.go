@@ -48,7 +48,7 @@ routes:
   - { name: web, key: "query:org", pool: web }
 pools:
   idle: { nodes: [ %q ] }
-  web: { nodes: [ "n1=%s", "n2=%s", "n3=%s" ] }
+  web: { keeps: cache, nodes: [ "n1=%s", "n2=%s", "n3=%s" ] }
 `, nodes[2], nodes[0], nodes[1], doomed.addr))
 	client := newClient(t, false)
 	keys := []string{strings.Repeat("long", 40), "a%E2%80%AEb"}

@@ -18,3 +18,4 @@ pools:
 
   site:
     nodes: [ "docker:app=site:80", "dns:site.internal:80" ]
+    keeps: sessions

@@ -114,7 +114,7 @@ routes:
     key: "cookie:lb"
     on_missing_key: set_cookie
     cookie: { same_site: lax, domain: example.com, path: /shop, max_age: 12h } # same_site: strict, none
-    pool: fn
+    pool: logins
   - name: sensors
     match: { listener: web, path: /mqtt }
     key:
@@ -157,17 +157,13 @@ pools:
       - { name: n2, address: "10.0.0.12:8080", weight: 2, zone: a, drain: false }
       - "n3=app.internal:8080*0.5"
       - "unix:/run/app.sock"
-    keeps: rooms # cache, sessions, conversations, data; chooses the defaults of spread, remember and owner
+    keeps: cache # sessions, conversations, rooms, data; each takes only its own settings
     placement: balanced # by_name: balancers agree without a cluster; not where rooms move in steps
-    max_nodes: off # or 3, for a cache: no key uses more nodes, however hot it is
+    max_nodes: off # or 3: no key uses more nodes, however hot it is
     homes: 3
-    spread: true # hot keys get more homes; no effect with an owner
-    remember: off # or 10m: a new key takes the least busy node, and stays there; not with an owner
-    new_keys: auto # by_load, by_table: where a session begins whose key the client has chosen
-    concurrency: off # or 16, or auto, for a cache: no key leaves a home that has fewer requests at once
+    spread: true # hot keys get more homes
+    concurrency: off # or 16, or auto: no key leaves a home that has fewer requests at once
     fallback: try # while no node is healthy; or refuse, or another pool
-    owner: available # each key lives on a single node; none: requests may go to its next homes
-    hold_for: 3s # how long requests wait while the balancers agree on that node's health
     relay: auto # reach a node through another balancer if necessary; always, off
     protocol: auto # auto, http1, h2c, h2
     send_proxy: off # v1, v2
@@ -208,10 +204,17 @@ pools:
     nodes: [ "a=10.0.0.31:5000", "b=10.0.0.32:5000", "c=10.0.0.33:5000" ]
     keeps: data
     shards: [ a, b ] # tenants are hashed over these names; c gets only pinned ones
+  logins:
+    nodes: [ "10.0.2.1:8080", "10.0.2.2:8080" ]
+    keeps: sessions
+    remember: 30m # how long a session stays in use after its last request
+    new_keys: auto # by_load, by_table: where a session begins whose key the client has chosen
   fleet:
     ports: { mqtt: 1883, web: 8080 } # apply to every node
     nodes: [ 10.0.1.1, { address: 10.0.1.2, ports: { web: 8081 }, public: b2.example.com } ]
-    owner: strict # in a network partition, only one side accepts new clients
+    keeps: rooms
+    strict: true # in a network partition, only one side accepts new clients
+    hold_for: 3s # how long requests wait while the balancers agree on their node's health
     moves: # or: off, when_idle or when_required
       when: needed
       grace: 30s # how long groups wait for their failed node to return

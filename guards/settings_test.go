@@ -36,7 +36,7 @@ func TestSettingsAreRenderedOrDeclined(t *testing.T) {
 		name:   "the file for nginx",
 		fix:    fix,
 		exempt: notInNginx(),
-		extend: addBasicAuth,
+		extend: func(cfg *core.Config) { addBasicAuth(cfg); announcePools(cfg) },
 		output: func(cfg *core.Config) (string, error) {
 			return renderedOrRefused(render.Nginx(cfg, machine)), nil
 		},
@@ -45,10 +45,18 @@ func TestSettingsAreRenderedOrDeclined(t *testing.T) {
 		name:   "the file for HAProxy",
 		fix:    fix,
 		exempt: notInHAProxy(),
+		extend: announcePools,
 		output: func(cfg *core.Config) (string, error) {
 			return renderedOrRefused(render.HAProxy(cfg, machine)), nil
 		},
 	}.check(t)
+}
+
+// announcePools makes the programs decline keys and matches with a note. Otherwise they would refuse the whole file.
+func announcePools(cfg *core.Config) {
+	for i := range cfg.Pools {
+		cfg.Pools[i].Announced = true
+	}
 }
 
 // addBasicAuth gives one route a rule that only nginx can enforce.

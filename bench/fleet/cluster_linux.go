@@ -33,7 +33,7 @@ routes:
   - { key: { from: "mqtt:username", regex: "^([^/]+)/" }, pool: default }
 pools:
   default:
-    owner: available
+    keeps: rooms
     nodes: [ %s ]
     health: { probe: mqtt }
     moves: { %s }

@@ -193,7 +193,7 @@ func TestPublishedConversations(t *testing.T) {
 		atMost(t, chat, n, "the ratio of prefilled tokens to the oracle's", r[0].misses/r[1].misses, 1)
 		atMost(t, chat, n, "load", r[0].load, 1.25)
 		atMost(t, chat, n, "the ratio of first-token latency to llmd's", r[0].meanDelay/r[2].meanDelay, 1.05)
-		r = playScene(t, dir, overloaded, n, 5, remembering, remembering+":wait=off", "hash")
+		r = playScene(t, dir, overloaded, n, 5, remembering, "roost", "hash")
 		atMost(t, overloaded, n, "the ratio of first-token latency to the better of the others'", r[0].meanDelay/min(r[1].meanDelay, r[2].meanDelay), 1)
 	}
 }
@@ -207,8 +207,8 @@ func TestWaitingForItsNodeBeatsBothScatteringAndHashing(t *testing.T) {
 		}
 	}
 	const spec = "a:nodes=4:seats=8:slots=4:mem=0.4"
-	r := playScene(t, writeTraces(t, map[string]string{"a.turns": trace.String()}), spec, 1, 1, "roost:remember=600", "roost:remember=600:wait=off", "hash")
-	atMost(t, spec, 1, "the ratio of first-token latency to that without waiting", r[0].meanDelay/r[1].meanDelay, 0.5)
+	r := playScene(t, writeTraces(t, map[string]string{"a.turns": trace.String()}), spec, 1, 1, "roost:remember=600", "roost", "hash")
+	atMost(t, spec, 1, "the ratio of first-token latency to a cache's", r[0].meanDelay/r[1].meanDelay, 0.5)
 	atMost(t, spec, 1, "the ratio of first-token latency to hashing's", r[0].meanDelay/r[2].meanDelay, 1)
 }
 

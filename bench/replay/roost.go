@@ -26,7 +26,6 @@ type roostSettings struct {
 	old      int     // number of balancers that do not spread load
 
 	remember    time.Duration
-	wait        bool    // a request waits for its own node, as in a pool that keeps conversations
 	choicesLate float64 // delay of the messages about remembered keys, in seconds
 }
 
@@ -67,7 +66,7 @@ func newRoost(p *player, s roostSettings, seed uint64) (*roostCluster, error) {
 		m.pool.Settings.MaxNodes = s.maxNodes
 		m.pool.Settings.Remember = s.remember
 		m.pool.Settings.MaxInFlight = p.hardLimit()
-		if s.remember > 0 && s.wait {
+		if s.remember > 0 {
 			m.pool.Settings.Keeps = core.KeepsConversations
 		}
 		m.pool.Settings.QueueLen = maxRequests
@@ -167,7 +166,7 @@ func (c *roostCluster) begin(r *request) int {
 	if r.turn != nil {
 		key.Size = uint32(r.turn.in) * tokenBytes
 	}
-	if c.settings.remember > 0 && c.settings.wait {
+	if c.settings.remember > 0 {
 		r.tried.Kind = core.Generation
 	}
 	pool := c.members[r.balancer].pool

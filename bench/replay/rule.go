@@ -40,7 +40,6 @@ func parseRule(spec string) (rule, error) {
 			old: int(o.number("old", 0, 0, 100)), remember: time.Duration(o.number("remember", 0, 1, 86400) * float64(time.Second))}
 		s.homes = uint8(o.number("homes", core.DefaultHomes, 1, core.RowLen))
 		s.maxNodes = uint8(o.number("max_nodes", 0, 1, math.MaxUint8))
-		s.wait = o.toggle("wait", true)
 		s.choicesLate = o.number("choices_late", s.late, 0, 60)
 		r.newCluster = func(p *player, seed uint64) (cluster, error) { return newRoost(p, s, seed) }
 	case "hash":

@@ -54,11 +54,12 @@ routes:
 pools:
   web:
     nodes: [ a=10.0.0.1:80, b=10.0.0.2:80*2, c=10.0.0.3:80, d=10.0.0.4:80, e=169.254.0.5:80, "dns:web.example.com:80" ]
+    keeps: cache
     allow_link_local: true
     health: { probe: /healthz }
     pins: { pinned: { nodes: [ a ] }, wide: { homes: 2 } }
   fleet:
-    owner: available
+    keeps: rooms
     moves: { rate: 100/s }
     ports: { ws: 81, admin: 82 }
     nodes: [ { name: f1, address: "10.0.1.1:80", ports: { ws: 91 } }, f2=10.0.1.2:80 ]
@@ -74,7 +75,7 @@ announced:
   - domains: "*.example.org"
     listener: web
     token: secret
-    pool: { health: { probe: /healthz }, tls: true, owner: available, moves: { rate: 100/s } }
+    pool: { health: { probe: /healthz }, tls: true, keeps: rooms, moves: { rate: 100/s } }
 
 render:
   other: { file: other.conf, listeners: other, template: template, reload: "true" }

@@ -63,10 +63,8 @@ func checkCommand() *cobra.Command {
 			return &failure{code: exitFail}
 		}
 		if output == "text" && !services {
-			for _, note := range []string{config.GuessNote(cfg), config.BestEffortNote(cfg)} {
-				if note != "" {
-					fmt.Fprintf(cmd.ErrOrStderr(), "%s: note: %s\n", file, note)
-				}
+			if note := config.BestEffortNote(cfg); note != "" {
+				fmt.Fprintf(cmd.ErrOrStderr(), "%s: note: %s\n", file, note)
 			}
 		}
 		if effective {

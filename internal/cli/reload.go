@@ -87,14 +87,14 @@ func reloadCommand() *cobra.Command {
 			"It also waits for a changed service that overlaps or has several instances. If it fails, the exit code is 1, and after\n" +
 			"--timeout it is 3. If versions overlap, the previous one then keeps serving.\n" +
 			"A balancer that was started with flags rereads the files that they name, such as certificates.\n" +
-			"A change that gives the tenants of a pool that keeps data other nodes is an error, unless you add --remap. Either way,\n" +
+			"A change that gives tenants, sessions or rooms other nodes is an error, unless you add --remap. Either way,\n" +
 			"their share is shown. 'roost keys compare' lists them.",
 		Example: "  roost reload --dry-run\n  roost reload",
 		Args:    arguments(0, 0),
 	}
 	o.register(cmd.Flags())
 	cmd.Flags().BoolVar(&dry, "dry-run", false, "only show what would change")
-	cmd.Flags().BoolVar(&remap, "remap", false, "accept that tenants of a pool that keeps data get other nodes; their data is not copied")
+	cmd.Flags().BoolVar(&remap, "remap", false, "accept that tenants, sessions or rooms get other nodes; their data is not copied")
 	cmd.Flags().DurationVar(&timeout, "timeout", defaultServiceWait, "how long to wait for the new versions of services")
 	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, _ []string) error {
 		reload := c.Reload

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"roost/internal/admin/problems"
-	"roost/internal/config"
 	"roost/internal/core"
 	"roost/internal/format/human"
 )
@@ -22,25 +21,9 @@ const staleDrainAge = 24 * time.Hour
 // still in effect and pending settings.
 func statusNotes(s *core.Status, now time.Time) (lines []string) {
 	for _, check := range []func(*core.Status, time.Time) []string{
-		proxiedServices, forgottenHolds, sessionsLeft, oneNodeLeft, movesUnderWay, overriddenSettings, pendingSettings, unsavedChanges, versions, guessedCaches,
+		proxiedServices, forgottenHolds, sessionsLeft, oneNodeLeft, movesUnderWay, overriddenSettings, pendingSettings, unsavedChanges, versions,
 	} {
 		lines = append(lines, check(s, now)...)
-	}
-	return lines
-}
-
-// guessedCaches reports pools whose keys may spread although the user expects them on one node.
-func guessedCaches(s *core.Status, _ time.Time) (lines []string) {
-	for i := range s.Pools {
-		p := &s.Pools[i]
-		if !p.KeepsGuessed {
-			continue
-		}
-		effect := "so a busy key will use several nodes"
-		if p.FirstHome != nil {
-			effect = "and " + human.PercentClamped(*p.FirstHome, 0) + " of its requests went to their key's first home"
-		}
-		lines = append(lines, line("pool %s keeps a cache only by default, %s; %s", p.ID, effect, config.GuessAdvice))
 	}
 	return lines
 }

@@ -10,9 +10,22 @@ import (
 )
 
 // advice describes a valid value that probably does not mean what its author intended, usually
-// because it is written in the syntax of another proxy. The value keeps its literal meaning, so that
-// a file that is in use still loads and admits no further clients. The zero advice reports nothing.
-type advice struct{ problem, fix string }
+// because it is written in the syntax of another proxy. The zero advice reports nothing.
+type advice struct {
+	problem, fix string
+	isCertain    bool
+}
+
+// doubt returns advice on a value that may be right.
+func doubt(problem, fix string) advice { return advice{problem: problem, fix: fix} }
+
+// mistake returns advice on a value that misroutes requests, changes them wrongly, or never matches.
+func mistake(problem, fix string) advice { return advice{problem: problem, fix: fix, isCertain: true} }
+
+// isLiteral reports whether a scalar has the tag !!str, by which its author confirms that it means what it says.
+func isLiteral(n *yaml.Node) bool {
+	return n != nil && n.Kind == yaml.ScalarNode && n.Style&yaml.TaggedStyle != 0 && n.ShortTag() == "!!str"
+}
 
 // givenAdvice identifies the advice on one value.
 type givenAdvice struct {
@@ -20,13 +33,17 @@ type givenAdvice struct {
 	advice
 }
 
-// advise adds a as a warning. It does so only once for a value that is read several times.
+// advise adds a as an error or a warning, unless the value is literal. It does so only once for a value that is read several times.
 func (d *decoder) advise(v value, code Code, a advice) {
-	if a.problem == "" || !v.isExplicit() || d.collect != nil {
+	if a.problem == "" || !v.isExplicit() || isLiteral(v.n) || d.collect != nil {
 		return
 	}
 	cached(&d.advised, givenAdvice{v.n, a}, func(givenAdvice) struct{} {
-		d.warn(v, code, a.fix, "%s", a.problem)
+		if a.isCertain {
+			d.fail(v, code, a.fix+"; to keep it as it is, write !!str before it", "%s", a.problem)
+		} else {
+			d.warn(v, code, a.fix, "%s", a.problem)
+		}
 		return struct{}{}
 	})
 }
@@ -65,7 +82,7 @@ func isOneOf(text string, words ...string) bool {
 // semicolonAdvice reports a value that ends like a directive of nginx.
 func semicolonAdvice(text string) advice {
 	if strings.HasSuffix(text, ";") {
-		return advice{"the semicolon at the end is a part of the value", "remove it"}
+		return doubt("the semicolon at the end is a part of the value", "remove it")
 	}
 	return advice{}
 }

@@ -23,20 +23,20 @@ func headerNameAdvice(name string, v *yaml.Node) advice {
 		if v.Kind == yaml.SequenceNode && len(v.Content) > 0 {
 			v = v.Content[0]
 		}
-		return advice{problem, fmt.Sprintf(`write %s: "" to remove a header`, cmp.Or(clip(v.Value), "NAME"))}
+		return mistake(problem, fmt.Sprintf(`write %s: "" to remove a header`, cmp.Or(clip(v.Value), "NAME")))
 	case is("set", "add", "append", "set_header", "add_header", "proxy_set_header", "more_set_headers", "header_up", "header_down",
 		"custom_request_headers", "custom_response_headers"):
-		return advice{problem, "write NAME: VALUE to set a header, or +NAME: VALUE to add one"}
+		return mistake(problem, "write NAME: VALUE to set a header, or +NAME: VALUE to add one")
 	case is("server_tokens"):
-		return advice{problem, `write Server: "" to remove the header`}
+		return mistake(problem, `write Server: "" to remove the header`)
 	case is("sts_seconds", "sts_include_subdomains", "sts_preload"):
-		return advice{problem, "write for example Strict-Transport-Security: max-age=31536000"}
+		return mistake(problem, "write for example Strict-Transport-Security: max-age=31536000")
 	case is("frame_deny", "custom_frame_options_value"):
-		return advice{problem, "write for example X-Frame-Options: DENY"}
+		return mistake(problem, "write for example X-Frame-Options: DENY")
 	case is("content_type_nosniff"):
-		return advice{problem, "write X-Content-Type-Options: nosniff"}
+		return mistake(problem, "write X-Content-Type-Options: nosniff")
 	case strings.Contains(name, "*"):
-		return advice{"* is not a wildcard in the name of a header", "list each header"}
+		return mistake("* is not a wildcard in the name of a header", "list each header")
 	}
 	return advice{}
 }
@@ -56,17 +56,17 @@ func headerValueAdvice(name string, v value) advice {
 	strict := isOneOf(name, "x-frame-options", "x-content-type-options", "referrer-policy", "strict-transport-security", "content-security-policy")
 	switch {
 	case identifies && (isOff(text) || isOneOf(text, "none", "-", "remove", "delete", "unset", "hide")):
-		return advice{fmt.Sprintf("the header is sent with the value %q", text), fmt.Sprintf(`write %s: "" to remove it`, name)}
+		return mistake(fmt.Sprintf("the header is sent with the value %q", text), fmt.Sprintf(`write %s: "" to remove it`, name))
 	case isOneOf(text, "off", "false") && isUnquoted(v.n) && !isSwitch:
-		return advice{fmt.Sprintf("the header is sent with the value %q", text), fmt.Sprintf(`write %s: "" to remove it, or put the value in quotes to send it`, clip(name))}
+		return doubt(fmt.Sprintf("the header is sent with the value %q", text), fmt.Sprintf(`write %s: "" to remove it, or put the value in quotes to send it`, clip(name)))
 	case strings.HasSuffix(strings.TrimSuffix(text, ";"), " always"):
-		return advice{`"always" is sent as a part of the value`, "remove it"}
+		return mistake(`"always" is sent as a part of the value`, "remove it")
 	case strict && strings.HasPrefix(text, `"`):
-		return advice{"the inner quotes are sent as a part of the value", "remove them"}
+		return mistake("the inner quotes are sent as a part of the value", "remove them")
 	case strict && !isOneOf(name, "strict-transport-security", "content-security-policy"):
 		return semicolonAdvice(text)
 	case isOneOf(name, "expires") && (numbersWithUnits.MatchString(text) || isOneOf(text, "max")):
-		return advice{"Expires takes a date, and caches treat other values as expired", "write Cache-Control: max-age=SECONDS"}
+		return mistake("Expires takes a date, and caches treat other values as expired", "write Cache-Control: max-age=SECONDS")
 	}
 	return advice{}
 }

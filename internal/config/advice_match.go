@@ -34,20 +34,22 @@ var (
 func pathAdvice(text string) advice {
 	if strings.ContainsAny(text, `\[($`) {
 		if m := regexpInPath.FindString(text); m != "" {
-			return advice{clip(strings.TrimPrefix(m, "/")) + " is compared literally, because a path pattern is not a regular expression",
-				"write path_regex in place of path, or else {name} for any segment, or (a|b) for one of several"}
+			// Frameworks such as Next.js have brackets and parentheses in their paths.
+			return advice{isCertain: m[0] == '\\' || m == "/$", problem: clip(strings.TrimPrefix(m, "/")) + " is compared literally, because a path pattern is not a regular expression",
+				fix: "write path_regex in place of path, or else {name} for any segment, or (a|b) for one of several"}
+
 		}
 	}
 	if strings.Contains(text, "/:") {
 		if m := partialCapture.FindString(text); m != "" {
-			return advice{clip(m[1:]) + " is compared literally", "write {name} for the whole segment, with letters, digits and _ in the name"}
+			return mistake(clip(m[1:])+" is compared literally", "write {name} for the whole segment, with letters, digits and _ in the name")
 		}
 	}
 	if strings.Contains(text, "//") {
-		return advice{"only paths with two slashes at this place match", "write one slash"}
+		return doubt("only paths with two slashes at this place match", "write one slash")
 	}
 	if prefix, ok := strings.CutSuffix(text, "/..."); ok {
-		return advice{"... is compared literally", fmt.Sprintf("write %s/* for all paths below", clip(prefix))}
+		return mistake("... is compared literally", fmt.Sprintf("write %s/* for all paths below", clip(prefix)))
 	}
 	return semicolonAdvice(text)
 }
@@ -105,14 +107,14 @@ func (d *decoder) checkPrefixes(routes []*routeDraft) {
 func rewriteAdvice(text string, m *core.Match) advice {
 	isPrefix := func(p core.Pattern) bool { return len(p.Segments) > 1 && strings.HasSuffix(p.Text, "*") }
 	if strings.HasSuffix(text, "/") && !strings.ContainsAny(text, "*?") && slices.ContainsFunc(m.Paths, isPrefix) {
-		return advice{"all requests get the same path, because the part that * matched is dropped", fmt.Sprintf("write %s* to keep it, or end the route's path with {rest...} to drop it", clip(text))}
+		return mistake("all requests get the same path, because the part that * matched is dropped", fmt.Sprintf("write %s* to keep it, or end the route's path with {rest...} to drop it", clip(text)))
 	}
 	return advice{}
 }
 
 func hostAdvice(host string) advice {
 	if isOneOf(host, "default_server", "all", "any", "0.0.0.0") {
-		return advice{"only requests for the literal host " + quoted(host) + " match", "leave host out to match any host"}
+		return advice{isCertain: host != "0.0.0.0", problem: "only requests for the literal host " + quoted(host) + " match", fix: "leave host out to match any host"}
 	}
 	return advice{}
 }
@@ -122,11 +124,11 @@ func patternAdvice(text string) advice {
 	const fix = `write the whole value, or "" for any value`
 	switch {
 	case regexpInValue.MatchString(text):
-		return advice{"the value is compared literally, not as a regular expression", fix}
+		return doubt("the value is compared literally, not as a regular expression", fix)
 	case strings.Contains(text, "*"):
-		return advice{"this * is compared literally", fix}
+		return doubt("this * is compared literally", fix)
 	case strings.HasPrefix(text, "!"):
-		return advice{"this ! is compared literally", "give requests with this value an earlier route, or write false for an absent value"}
+		return doubt("this ! is compared literally", "give requests with this value an earlier route, or write false for an absent value")
 	}
 	return variableAdvice(text)
 }
@@ -138,17 +140,17 @@ func fieldConditionAdvice(name, exact string, v value) advice {
 	_, notNetwork := netip.ParsePrefix(text)
 	switch {
 	case strings.HasPrefix(name, "!"):
-		return advice{"this ! is a part of the header's name", fmt.Sprintf("write %s: false for an absent header", clip(name[1:]))}
+		return mistake("this ! is a part of the header's name", fmt.Sprintf("write %s: false for an absent header", clip(name[1:])))
 	case strings.HasPrefix(strings.TrimPrefix(name, "$"), "http_"):
-		return advice{"only a header with the literal name " + quoted(name) + " matches", "write " + strings.TrimPrefix(equivalentSource(name), "header:")}
+		return mistake("only a header with the literal name "+quoted(name)+" matches", "write "+strings.TrimPrefix(equivalentSource(name), "header:"))
 	case exact != strings.Trim(exact, spaces):
-		return advice{"the value begins or ends with white space, which no header does", "remove it"}
+		return mistake("the value begins or ends with white space, which no header does", "remove it")
 	case exact == "" || strings.HasPrefix(name, "accept") || isOneOf(name, "if-match", "if-none-match"): // these have a literal *
 		return advice{}
 	case notNetwork == nil:
-		return advice{"the network is compared as text", "write match.client or allow, and set the listener's trusted_proxies"}
+		return doubt("the network is compared as text", "write match.client or allow, and set the listener's trusted_proxies")
 	case isOneOf(name, "authorization", "cookie", "origin", "referer", "upgrade", "user-agent") && (isOn(text) || isOff(text)):
-		return advice{"only a header with the value " + quoted(text) + " matches", `write "" for any value, or false without quotes for an absent header`}
+		return doubt("only a header with the value "+quoted(text)+" matches", `write "" for any value, or false without quotes for an absent header`)
 	}
 	return patternAdvice(text)
 }
@@ -159,11 +161,11 @@ func paramConditionAdvice(name string, v value) advice {
 	bare := strings.TrimPrefix(strings.TrimPrefix(name, "?"), "$arg_")
 	switch before, after, hasValue := strings.Cut(bare, "="); {
 	case hasValue:
-		return advice{problem, fmt.Sprintf("write %s: %s", clip(before), clip(after))}
+		return mistake(problem, fmt.Sprintf("write %s: %s", clip(before), clip(after)))
 	case bare != name:
-		return advice{problem, "write " + clip(bare)}
+		return mistake(problem, "write "+clip(bare))
 	case percentEscape.MatchString(typedText(v)):
-		return advice{"the value is compared with the decoded parameter", "write it without percent-encoding"}
+		return doubt("the value is compared with the decoded parameter", "write it without percent-encoding")
 	}
 	return patternAdvice(typedText(v))
 }
@@ -178,9 +180,9 @@ func jsonPathAdvice(path string) advice {
 	problem := "only a member with the literal name " + quoted(path) + " is found"
 	switch {
 	case strings.ContainsAny(dotted, "[*"):
-		return advice{problem, "name one member or element, as in users.0.id"}
+		return doubt(problem, "name one member or element, as in users.0.id")
 	case dotted != path && "$"+dotted != path: // names such as $schema are common
-		return advice{problem, "write " + clip(dotted)}
+		return doubt(problem, "write "+clip(dotted))
 	}
 	return advice{}
 }
@@ -195,15 +197,15 @@ func keyPartAdvice(op core.KeyOp) advice {
 		return jsonPathAdvice(op.Name)
 	case core.FromJWT:
 		if bare := strings.TrimPrefix(strings.TrimLeft(op.Name, " "), "$."); strings.Contains(bare, "[") {
-			return advice{problem, "name a claim that is a string, number or boolean; arrays cannot be used"}
+			return doubt(problem, "name a claim that is a string, number or boolean; arrays cannot be used")
 		} else if bare != op.Name {
-			return advice{problem, "write jwt:" + clip(bare)}
+			return doubt(problem, "write jwt:"+clip(bare))
 		}
 	case core.FromField, core.FromCookie, core.FromQuery:
 		if variable := firstProxyVariable(op.Name); equivalentSource(variable) != "" {
-			return advice{problem, "write " + equivalentSource(variable)}
+			return mistake(problem, "write "+equivalentSource(variable))
 		} else if strings.Contains(op.Name, "*") {
-			return advice{problem, "write the whole name, or a list of keys"}
+			return mistake(problem, "write the whole name, or a list of keys")
 		}
 		return semicolonAdvice(op.Name)
 	}
@@ -212,7 +214,7 @@ func keyPartAdvice(op core.KeyOp) advice {
 
 func regexpAdvice(text string) advice {
 	if delimitedRegexp.MatchString(text) {
-		return advice{"the ~ or the slashes around the expression are a part of it", "write only the expression, and begin it with (?i) to ignore letter case"}
+		return mistake("the ~ or the slashes around the expression are a part of it", "write only the expression, and begin it with (?i) to ignore letter case")
 	}
 	return advice{}
 }

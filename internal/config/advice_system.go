@@ -16,10 +16,10 @@ var trailingOption = regexp.MustCompile(` +(?:\w+=\S*|(?:main|combined|json|back
 // fileAdvice reports a path that includes more than the name of a file.
 func fileAdvice(text string) advice {
 	if strings.HasPrefix(text, "unix@") {
-		return advice{"unix@ is a part of the file's name", "write only the path"}
+		return doubt("unix@ is a part of the file's name", "write only the path")
 	}
 	if option := trailingOption.FindString(text); option != "" {
-		return advice{quoted(strings.TrimSpace(option)) + " is a part of the file's name", "write only the path"}
+		return doubt(quoted(strings.TrimSpace(option))+" is a part of the file's name", "write only the path")
 	}
 	if a := variableAdvice(text); a.problem != "" {
 		return a
@@ -34,9 +34,9 @@ var weightSuffix = regexp.MustCompile(`\*[\d.]+$`)
 func socketAdvice(path string) advice {
 	switch {
 	case strings.HasSuffix(path, ":") || strings.Contains(path, ":/"):
-		return advice{"the colon and the text after it are a part of the socket's path", "write only the path, and use rewrite in the route to change the request's path"}
+		return doubt("the colon and the text after it are a part of the socket's path", "write only the path, and use rewrite in the route to change the request's path")
 	case weightSuffix.MatchString(path):
-		return advice{"the * is a part of the socket's path, not a weight", "write { address: unix:PATH, weight: NUMBER }"}
+		return doubt("the * is a part of the socket's path, not a weight", "write { address: unix:PATH, weight: NUMBER }")
 	}
 	return fileAdvice(path)
 }
@@ -46,11 +46,11 @@ func accessLogAdvice(text string) advice {
 	problem := "the log is written to a file named " + quoted(text)
 	switch {
 	case isOneOf(text, "syslog", "journal", "journald", "console") || strings.HasPrefix(text, "syslog:"):
-		return advice{problem, "write stdout, which systemd and containers collect"}
+		return doubt(problem, "write stdout, which systemd and containers collect")
 	case isOneOf(text, "discard"):
-		return advice{problem, "write off"}
+		return doubt(problem, "write off")
 	case isOneOf(text, "json", "combined", "common", "main"):
-		return advice{problem, "write stdout or a path; the format is always JSON"}
+		return doubt(problem, "write stdout or a path; the format is always JSON")
 	}
 	return advice{}
 }
@@ -60,9 +60,9 @@ func commandAdvice(command []string) advice {
 	name, _, assigns := strings.Cut(command[0], "=")
 	switch {
 	case assigns && isVariable(name):
-		return advice{"the assignment to " + clip(name) + " is read as the program, because the command runs without a shell", "begin the command with env"}
+		return doubt("the assignment to "+clip(name)+" is read as the program, because the command runs without a shell", "begin the command with env")
 	case len(command) == 1 && isOneOf(command[0], "off", "none", "no"):
-		return advice{quoted(command[0]) + " is read as the name of a program", `write "true" for a command that does nothing`}
+		return doubt(quoted(command[0])+" is read as the name of a program", `write "true" for a command that does nothing`)
 	}
 	return advice{}
 }
@@ -83,7 +83,7 @@ func argumentAdvice(v value, command []string) advice {
 // upgradeAdvice reports a protocol that was probably meant as WebSocket.
 func upgradeAdvice(text string) advice {
 	if isOn(text) || isOneOf(text, "ws", "wss", "websockets") || strings.ContainsAny(text, "$|") {
-		return advice{"only the literal protocol " + quoted(text) + " is allowed", "write websocket, or a list of protocols"}
+		return doubt("only the literal protocol "+quoted(text)+" is allowed", "write websocket, or a list of protocols")
 	}
 	return advice{}
 }
@@ -95,7 +95,7 @@ const weightFix = "write the weight after a star, as in 10.0.0.11:8080*5"
 func addressHint(text string, use purpose) (a advice, ok bool) {
 	for _, prefix := range []string{"unix//", "unix@/", "http://unix:/"} {
 		if path, ok := strings.CutPrefix(text, prefix); ok && !strings.Contains(path, "@") {
-			return advice{"a unix socket path needs the prefix unix:", fmt.Sprintf("write %q", "unix:/"+clip(path))}, true
+			return doubt("a unix socket path needs the prefix unix:", fmt.Sprintf("write %q", "unix:/"+clip(path))), true
 		}
 	}
 	words := strings.Fields(text)

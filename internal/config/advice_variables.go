@@ -119,7 +119,7 @@ func firstProxyVariable(text string) string {
 // variableAdvice reports another proxy's variable in a text that has no placeholders.
 func variableAdvice(text string) advice {
 	if variable := firstProxyVariable(text); variable != "" {
-		return advice{clip(variable) + " is used as it is written", "write the value itself: this setting has no variables"}
+		return mistake(clip(variable)+" is used as it is written", "write the value itself: this setting has no variables")
 	}
 	return advice{}
 }
@@ -136,7 +136,7 @@ func bodyAdvice(text string) advice {
 	if found == "" || isDigit(found[1]) {
 		return advice{}
 	}
-	return advice{clip(found) + " is sent as it is written", "a body has no placeholders; response_headers has them"}
+	return doubt(clip(found)+" is sent as it is written", "a body has no placeholders; response_headers has them")
 }
 
 // shellVariable matches $NAME at the start of a word. It is read-only.
@@ -148,7 +148,7 @@ func shellVariableAdvice(text string) advice {
 		return advice{}
 	}
 	if m := shellVariable.FindStringSubmatch(text); m != nil {
-		return advice{fmt.Sprintf("$%s is used as it is written", clip(m[1])), fmt.Sprintf("write the value itself, or ${%s} to take it from Roost's environment", clip(m[1]))}
+		return doubt(fmt.Sprintf("$%s is used as it is written", clip(m[1])), fmt.Sprintf("write the value itself, or ${%s} to take it from Roost's environment", clip(m[1])))
 	}
 	return advice{}
 }
@@ -159,7 +159,7 @@ func templateAdvice(text, verb string) advice {
 	if variable == "" {
 		return shellVariableAdvice(text)
 	}
-	a := advice{problem: fmt.Sprintf("%s is %s as it is written", clip(variable), verb)}
+	a := advice{isCertain: true, problem: fmt.Sprintf("%s is %s as it is written", clip(variable), verb)}
 	switch source := equivalentSource(variable); {
 	case source != "":
 		a.fix = fmt.Sprintf(`write "{%s}"%s`, source, sourceCaveat(variable))
@@ -184,9 +184,9 @@ func targetAdvice(text string, captures []string) advice {
 		for _, m := range foreignCapture.FindAllString(text, -1) {
 			written := strings.TrimLeft(m, "/=")
 			if name := strings.Trim(written, ":$<>"); slices.Contains(captures, name) {
-				return advice{written + " is sent as it is written", fmt.Sprintf("write {%s}, and put the text in quotes", name)}
+				return mistake(written+" is sent as it is written", fmt.Sprintf("write {%s}, and put the text in quotes", name))
 			} else if written == ":splat" {
-				return advice{written + " is sent as it is written", "write *"}
+				return mistake(written+" is sent as it is written", "write *")
 			}
 		}
 	}
@@ -194,7 +194,7 @@ func targetAdvice(text string, captures []string) advice {
 	if variable == "" {
 		return semicolonAdvice(text)
 	}
-	return advice{clip(variable) + " is sent as it is written", targetHint(variable, !strings.HasPrefix(text, "/"))}
+	return mistake(clip(variable)+" is sent as it is written", targetHint(variable, !strings.HasPrefix(text, "/")))
 }
 
 // targetHint suggests a spelling for another proxy's variable in a rewrite or redirect.

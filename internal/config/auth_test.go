@@ -112,7 +112,7 @@ func TestUnsafeAuthIsReported(t *testing.T) {
 		{public, "{ auth: { pool: app, path: /check }, pool: app }", ""},
 	} {
 		cfg, got := parseWithUsers(t, c.listener, c.routes)
-		isBypass := strings.Contains(c.want, "does not hold") || strings.Contains(c.want, "every path") || strings.Contains(c.want, "its policy")
+		isBypass := strings.Contains(c.want, "does not hold") || strings.Contains(c.want, "every path") || strings.Contains(c.want, "its policy") || c.want == "never reached"
 		if (cfg == nil) != isBypass || !strings.Contains(got, c.want) || (c.want == "" && got != "") {
 			t.Errorf("routes %s on listener { %s }: diagnostics %q, want %q, as an error: %t", c.routes, c.listener, got, c.want, isBypass)
 		}
@@ -121,7 +121,7 @@ func TestUnsafeAuthIsReported(t *testing.T) {
 
 func TestAuthWithRedirectToNodeGetsAWarning(t *testing.T) {
 	cfg, diags := Parse("roost.yaml", []byte(`routes: [ { auth: { pool: app, path: /check }, redirect_to_node: auto } ]
-pools: { app: { nodes: [ { address: "10.0.0.1:80", public: a.test } ], owner: available } }`))
+pools: { app: { nodes: [ { address: "10.0.0.1:80", public: a.test } ], keeps: rooms } }`))
 	if cfg == nil || !slices.ContainsFunc(diags, func(d Diagnostic) bool { return d.Code == CodeBypass }) {
 		t.Errorf("diagnostics %v, want a warning with the code %s", diags, CodeBypass)
 	}

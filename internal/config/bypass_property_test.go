@@ -232,8 +232,10 @@ func TestNoStrangerReachesARestrictedPathInAFileThatLoads(t *testing.T) {
 			text += fmt.Sprintf("  - %v\n", r)
 		}
 		cfg, diags := Parse("roost.yaml", []byte("routes:\n"+text+"pools: { app: { nodes: 10.0.0.1:80 }, other: { nodes: 10.0.0.2:80 }, login: { nodes: 10.0.0.3:80 } }"))
-		if slices.ContainsFunc(diags, func(d Diagnostic) bool { return d.Severity == Error && d.Code != CodeBypass }) {
-			t.Fatalf("routes:\n%sdiagnostics %v, want no other error than a bypass", text, diags)
+		if slices.ContainsFunc(diags, func(d Diagnostic) bool {
+			return d.Severity == Error && d.Code != CodeBypass && d.Code != CodeUnreachable
+		}) {
+			t.Fatalf("routes:\n%sdiagnostics %v, want no other error than a bypass or a route that is never reached", text, diags)
 		}
 		if cfg == nil {
 			continue

@@ -61,7 +61,7 @@ func TestEarlierRouteMustBeAnExceptionFromARestriction(t *testing.T) {
 		{"", "allow: 192.168.0.0/16, pool: app", admin, allow, true},
 		{"", "allow: 10.1.0.0/16, pool: app", admin, allow, false},
 		{"", "redirect: 'https://b.test/'", admin, allow, false},
-		{"", "pool: app", "path: /ping", "allow: 10.0.0.0/8, respond: 200", false},
+		{"path: /p/a", "pool: app", "path: /p/*", "allow: 10.0.0.0/8, respond: 200", false},
 		{"host: a.test", "pool: app", admin, allow, true},
 		{"host: a.test", "pool: app", "methods: POST", allow, true},
 		{"host: a.test", "pool: app", "", allow, false},

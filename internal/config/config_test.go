@@ -48,7 +48,7 @@ func TestMinimalFileGetsAllDefaults(t *testing.T) {
 			MaxStreams: 128, MaxHead: 32 << 10, MaxFields: 100, HeadTimeout: 10 * time.Second, IdleTimeout: 620 * time.Second,
 			BodyTimeout: 30 * time.Second, SendTimeout: time.Minute, MinBodyRate: 240, HTTP2: true, Upgrades: []string{"websocket"}}}},
 		Routes: []*core.Route{rt},
-		Pools: []core.Pool{{ID: "fn", NoAgents: true, CacheByDefault: true, RoutedPorts: []string{""},
+		Pools: []core.Pool{{ID: "fn", NoAgents: true, RoutedPorts: []string{""},
 			Intent: core.Intent{
 				Nodes:  []core.Node{{ID: "b.internal:8080", Addr: "b.internal:8080", Weight: 1000, Sources: []core.Source{{Kind: "file"}}}},
 				Policy: core.Policy{Homes: 3, WalkFloor: 4}},
@@ -100,7 +100,7 @@ pools:
     limits: { in_flight: 7, connect_timeout: 1s, head_timeout: 2s, body_timeout: 3s, idle_connections: 0, idle_timeout: 4s }
     queue: { length: 0, timeout: 0s }
     retry: { tries: 1, body: 0, on_503: false }
-    pins: { "k/1": { homes: 4 }, k2: { nodes: [ Big, "169.254.0.1:80" ] } }
+    pins: { "/k/1": { homes: 4 }, /k2: { nodes: [ Big, "169.254.0.1:80" ] } }
   two: { nodes: [ "10.0.0.9:80" ], health: { probe: none } }
 admin: off
 log: { level: debug, format: json, access: /var/log/roost.log }
@@ -141,7 +141,7 @@ log: { level: debug, format: json, access: /var/log/roost.log }
 	}
 	check("nodes", nodes, []string{"169.254.0.1:80 169.254.0.1:80 1000", "Big 10.0.0.2:80 2500", "[2001:db8::1]:80 [2001:db8::1]:80 1000",
 		"unix:/run/a.sock unix:/run/a.sock 1000", "10.0.0.7:1 10.0.0.7:1 1000", "x:1 x:1 1000"})
-	check("pins", one.Intent.Pins, []core.PinIntent{{Key: "k/1", Homes: 4}, {Key: "k2", Nodes: []core.NodeID{"Big", "169.254.0.1:80"}}})
+	check("pins", one.Intent.Pins, []core.PinIntent{{Key: "/k/1", Homes: 4}, {Key: "/k2", Nodes: []core.NodeID{"Big", "169.254.0.1:80"}}})
 	check("policy", one.Intent.Policy, core.Policy{Homes: 2, WalkFloor: core.DefaultWalkFloor})
 	check("health", one.Health, core.HealthSettings{Kind: core.HealthHTTP, Protocol: core.ProtocolH2C, Path: "/v?x=1", Host: "h:1", Expect: [][2]int{{200, 200}, {300, 302}, {404, 404}},
 		MinVersion: "v1.2.3-rc.1", Interval: 500 * time.Millisecond, Timeout: 500 * time.Millisecond, Rise: 2, Fall: 3, AllowLinkLocal: true})

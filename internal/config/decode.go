@@ -502,7 +502,7 @@ func (d *decoder) eachEntry(v value, what string, most int, read func(key, val v
 			return
 		}
 		m.key.path = m.value.path
-		m.value.effective = v.effectiveMember(m.key.n.Value)
+		m.value.effective = v.effectiveEntry(nameNode(m.key.n), nil)
 		read(m.key, m.value)
 		d.expanded.noteSetting(m.value)
 	}
@@ -586,10 +586,10 @@ func (d *decoder) countBytes(v value, text string) bool {
 	return d.bytesLeft >= 0
 }
 
-// checkPlain rejects YAML tags: each setting determines its own type, and silently ignoring a tag
+// checkPlain rejects YAML tags other than !!str: each setting determines its own type, and silently ignoring a tag
 // would mislead. It also rejects lookalike characters.
 func (d *decoder) checkPlain(v value) bool {
-	if v.n.Style&yaml.TaggedStyle == 0 {
+	if v.n.Style&yaml.TaggedStyle == 0 || isLiteral(v.n) {
 		return d.plainText(v)
 	}
 	d.fail(v, CodeYAML, "remove it", "the YAML tag %s is not supported", clip(v.n.Tag))

@@ -43,7 +43,7 @@ routes:
   - { match: { listener: web }, key: { from: "mqtt:user_property:sn", look_up: "http://db/{key}" }, port: web }
 pools:
   fleet:
-    owner: available
+    keeps: rooms
     nodes: [ { name: b1, address: 10.0.1.1, public: b1.example.com, ports: { mqtt: 1883, web: 8080, meters: 7000 } } ]
     health: { probe: mqtt, port: mqtt }
     moves: { rate: 500/s, every: 5m }
@@ -69,7 +69,7 @@ pools:
   p:
     ports: { web: 80, mqtt: 1883 }
     nodes: [ A.internal, b=10.0.0.2*2, "[2001:db8::1]", "10.0.0.4:9", { address: 10.0.0.5, public: "2001:db8::5", ports: { mqtt: 5 } }, "dns:b:1883" ]
-    pins: { k: { nodes: a.internal } }
+    pins: { /k: { nodes: a.internal } }
 `)
 	var got []string
 	for _, n := range cfg.Pools[0].Intent.Nodes {
@@ -86,17 +86,17 @@ func TestOnlyExplicitRateLimitsNewConnections(t *testing.T) {
 	w := testSystem(t)
 	usual := core.MoveSettings{Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: day}
 	for pool, want := range map[string]core.MoveSettings{
-		"":                                     {},
-		"owner: available":                     usual,
-		"owner: strict, moves: false":          {},
-		"owner: strict, service: s":            {},
-		"owner: strict, service: s, moves: {}": usual,
-		"owner: strict, moves: { every: off, per_minute: 5 % }":         {Rate: 500, PerMinute: 5, Grace: grace, Remember: day},
-		"owner: strict, moves: { rate: 500 }":                           {Rate: 500, LimitsNew: true, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: day},
-		"owner: strict, moves: when_required":                           {Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: 24 * time.Hour, WhenRequired: true},
-		"owner: strict, moves: when_idle":                               {Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: time.Minute, WhenIdle: true},
-		"owner: strict, moves: When-Idle":                               {Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: time.Minute, WhenIdle: true},
-		"owner: strict, moves: { when: idle, grace: 0s, remember: 1h }": {Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Remember: time.Hour, WhenIdle: true},
+		"":             {},
+		"keeps: rooms": usual,
+		"keeps: rooms, strict: true, moves: false":                                   {},
+		"keeps: rooms, strict: true, service: s":                                     {},
+		"keeps: rooms, strict: true, service: s, moves: {}":                          usual,
+		"keeps: rooms, strict: true, moves: { every: off, per_minute: 5 % }":         {Rate: 500, PerMinute: 5, Grace: grace, Remember: day},
+		"keeps: rooms, strict: true, moves: { rate: 500 }":                           {Rate: 500, LimitsNew: true, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: day},
+		"keeps: rooms, strict: true, moves: when_required":                           {Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: 24 * time.Hour, WhenRequired: true},
+		"keeps: rooms, strict: true, moves: when_idle":                               {Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: time.Minute, WhenIdle: true},
+		"keeps: rooms, strict: true, moves: When-Idle":                               {Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: time.Minute, WhenIdle: true},
+		"keeps: rooms, strict: true, moves: { when: idle, grace: 0s, remember: 1h }": {Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Remember: time.Hour, WhenIdle: true},
 	} {
 		if got := readTwice(t, w, "services: { s: { command: x, port: 3000 } }\npools: { p: { "+pool+" } }").Pools[0].Settings.Moves; got != want {
 			t.Errorf("pool { %s }: moves = %+v, want %+v", pool, got, want)
@@ -113,7 +113,7 @@ func TestRedirectsAreRead(t *testing.T) {
 		`'{"a":{"to":"{node.address}"},"b":{}}'`: {Text: `{"a":{"to":"{node.address}"},"b":{}}`},
 		`{ ask: "http://cb/m", when: start, balancer: "LB:1883" }`: {CallbackURL: "http://cb/m", Timeout: 2 * time.Second, AtStart: true, Balancer: "lb:1883"},
 	} {
-		if got := readTwice(t, w, "routes: [ { redirect_to_node: "+text+" } ]\npools: { p: { owner: available } }").Routes[0].Redirect; *got != want {
+		if got := readTwice(t, w, "routes: [ { redirect_to_node: "+text+" } ]\npools: { p: { keeps: rooms } }").Routes[0].Redirect; *got != want {
 			t.Errorf("redirect_to_node: %s parses as %+v, want %+v", text, *got, want)
 		}
 	}
@@ -124,7 +124,7 @@ func TestSecretsInURLsAreNeverShown(t *testing.T) {
 	for _, url := range []string{"http://u:hush@db/", "https://hush@db/", "http://db/?k={key}&token=hush", "http://db?hush", "http://u:1/hush@db/",
 		"http://u:a?hush@db/", "http://u:a@b?hush@db/", "http://u:%hush@db/", "htp://u:hush@db/", "http:/u:hush@db/", "u:hush@db/", "db/?token=hush"} {
 		for _, route := range []string{"key: { from: path, look_up: %q }", "key: { from: path, look_up: { url: %q, x: 1 } }", "redirect_to_node: { ask: %q }"} {
-			cfg, ds := parse("roost.yaml", fmt.Appendf(nil, "routes: [ { "+route+" } ]\npools: { p: { owner: available } }", url), w)
+			cfg, ds := parse("roost.yaml", fmt.Appendf(nil, "routes: [ { "+route+" } ]\npools: { p: { keeps: rooms } }", url), w)
 			var b bytes.Buffer
 			ds.Text(&b)
 			ds.JSON(&b)

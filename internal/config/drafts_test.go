@@ -13,7 +13,7 @@ func TestPoolsAndRoutesDoNotDependOnEarlierOnes(t *testing.T) {
 		{"", node},
 		{", send_to: all", "service: shop"},
 		{`, key: "cookie:id", on_missing_key: set_cookie, rate: 5/s, allow: 10.0.0.0/8`, node + ", homes: 1, protocol: h2c, allow_link_local: true"},
-		{", rewrite: /x, compress: true, request_headers: { A: b }", node + ", owner: available, hold_for: 1s, send_proxy: v2, relay: off"},
+		{", rewrite: /x, compress: true, request_headers: { A: b }", node + ", keeps: rooms, hold_for: 1s, send_proxy: v2, relay: off"},
 		{", key: conversation", node + ", health: { probe: /up, expect: 204, interval: 9s, fall: 7 }, limits: { in_flight: 4, idle_timeout: 3s }"},
 		{", key: none", node + ", spread: false, queue: { length: 1 }, retry: { tries: 1, body: 1KiB, on_503: false }, tls: true"},
 	}

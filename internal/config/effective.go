@@ -1,6 +1,7 @@
 package config
 
 import (
+	"slices"
 	"strconv"
 	"strings"
 
@@ -24,7 +25,20 @@ func (v value) setEffective(text string) {
 		// as such stays quoted.
 		n.Tag = ""
 	}
+	if isLiteral(v.n) {
+		n.Tag = "!!str"
+		n.Style = yaml.TaggedStyle
+	}
 	*v.effective = n
+}
+
+// nameNode returns the effective node for the name of an entry.
+func nameNode(written *yaml.Node) *yaml.Node {
+	n := textNode(written.Value)
+	if isLiteral(written) {
+		n.Style = yaml.TaggedStyle
+	}
+	return n
 }
 
 func isUint(text string) bool {
@@ -96,6 +110,20 @@ func (v value) detachEffective(path string) value {
 	}
 	v.effective.Content[i] = &yaml.Node{}
 	return value{effective: v.effective.Content[i]}
+}
+
+// shareEffective makes n the effective value of the setting name inside v. Unlike a copy, n still hides the values of variables.
+func (v value) shareEffective(name string, n *yaml.Node) {
+	if i := memberIndex(v.effective, name); i >= 0 {
+		v.effective.Content[i] = n
+	}
+}
+
+// dropEffective removes the setting name inside v from the effective configuration.
+func (v value) dropEffective(name string) {
+	if i := memberIndex(v.effective, name); i >= 0 {
+		v.effective.Content = slices.Delete(v.effective.Content, i-1, i+1)
+	}
 }
 
 // effectiveItem returns a new node for the effective value of the next item of list v.

@@ -115,7 +115,7 @@ func TestExamplesKeepARoomAndAGroupOfDevicesOnOneNode(t *testing.T) {
 	}
 	for _, pool := range []string{"rooms.yaml realtime", "devices.yaml fleet"} {
 		if !owned[pool] {
-			t.Errorf("pool %s lacks owner: available, so clients that arrive together could go to different nodes", pool)
+			t.Errorf("pool %s lacks keeps: rooms, so clients that arrive together could go to different nodes", pool)
 		}
 	}
 }

@@ -90,7 +90,23 @@ type announcedRoute struct {
 
 type announcedPool struct {
 	core.Pool
-	rule int
+	rule             int
+	keepsConnections bool // see core.Route.KeepsConnections
+}
+
+// showKeeps writes what the pool keeps into its effective settings, where a file would guess otherwise.
+func (p *announcedPool) showKeeps(text *yaml.Node) {
+	if p.keepsConnections {
+		return
+	}
+	*memberNode(text, "keeps", yaml.ScalarNode) = *textNode(p.Settings.Keeps.String())
+	if p.Settings.Keeps != core.KeepsSessions {
+		return
+	}
+	*memberNode(text, "new_keys", yaml.ScalarNode) = *textNode(p.Settings.NewKeys.String())
+	if !p.Intent.ByName {
+		*memberNode(text, "placement", yaml.ScalarNode) = *textNode("balanced")
+	}
 }
 
 // Extend decides which announced services to serve. As with flags, it builds the equivalent YAML
@@ -187,10 +203,10 @@ func (c checker) Add(app announcements.Application) string {
 	if len(cfg.Pools)+len(c.pools) >= maxPools || len(cfg.Routes)+len(c.routes)+len(routes) > maxRoutes {
 		return fmt.Sprintf("a balancer supports at most %d pools and %d routes", maxPools, maxRoutes)
 	}
-	if keeps, _ := impliedBy(&routes[0].Route); cfg.Announced[rule].KeyDecides {
-		imply(&pool, keeps, cfg.Announced[rule].Written)
-		pool.Settings.KeepsClients = keeps == core.KeepsCache && app.Protocol != "tcp" && hashesClients(&routes[0].Route)
+	if cfg.Announced[rule].KeyDecides {
+		guessForService(&pool, &cfg.Announced[rule], routes)
 	}
+	pool.ServedBy = c.base.programOf(routes)
 	want := map[string][]string{}
 	for i := range routes {
 		routes[i].Learns = learnedKeys(&pool, routes[i].Keys)
@@ -204,9 +220,21 @@ func (c checker) Add(app announcements.Application) string {
 		}
 	}
 	maps.Copy(c.want, want)
-	c.pools = append(c.pools, announcedPool{pool, rule})
+	c.pools = append(c.pools, announcedPool{pool, rule, routes[0].KeepsConnections})
 	c.routes = append(c.routes, routes...)
 	return ""
+}
+
+// programOf returns the program that serves routes, or "" if Roost serves any of them.
+func (b *Base) programOf(routes []announcedRoute) (program string) {
+	for i := range routes {
+		for _, name := range routes[i].listeners {
+			if program = b.listeners[name].ServedBy; program == "" {
+				return ""
+			}
+		}
+	}
+	return program
 }
 
 // takers returns the listeners of a rule that can serve a protocol.
@@ -254,6 +282,7 @@ func (b *Base) routesOf(app announcements.Application) (routes []announcedRoute,
 		}
 		pruneEmpty(r.at.effective)
 		r.rt.DefaultKey = app.Key == ""
+		r.keepStoredSpelling(&b.cfg.Announced[k.rule].Pool)
 		routes = append(routes, announcedRoute{r.rt, listeners, k.rule, k.rank, r.at.effective})
 	}
 	b.restrict(routes)
@@ -335,6 +364,7 @@ func (x *Extended) Effective() []byte {
 		if p.Settings.Protocol == core.ProtocolH2C && p.Settings.TLS == nil {
 			*memberNode(text, "protocol", yaml.ScalarNode) = *textNode("h2c")
 		}
+		p.showKeeps(text)
 		memberNode(text, "nodes", yaml.SequenceNode).Style = yaml.FlowStyle
 		pools.Content = append(pools.Content, textNode(string(p.ID)), text)
 	}

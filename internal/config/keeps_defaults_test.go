@@ -26,7 +26,7 @@ func TestConversationDefaultsApplyToSettingsThatAreNotWritten(t *testing.T) {
 		{"path", "keeps: conversations", conversationTimes},
 		{"conversation", "keeps: sessions", generalTimes},
 		{"conversation", "keeps: cache", generalTimes},
-		{"conversation", "keeps: conversations, owner: available", generalTimes},
+		{"conversation", "keeps: rooms", generalTimes},
 		{"conversation", "Limits: { head-timeout: 60s }, queue: { length: 0 }", "head=1m0s body=5m0s queue=0/2m0s check=5s/5s rise=1"},
 		{"conversation", "health: { interval: 3s }", "head=10m0s body=5m0s queue=1024/2m0s check=3s/3s rise=1"},
 		{"conversation", "health: { timeout: 4s, rise: 2 }", "head=10m0s body=5m0s queue=1024/2m0s check=4s/5s rise=2"},

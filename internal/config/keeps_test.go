@@ -34,27 +34,30 @@ func TestKeepsChoosesDefaults(t *testing.T) {
 		header = `{ key: "header:X-Id" }`
 	)
 	for _, c := range []struct{ name, routes, pool, want string }{
-		{"a header", header, "", keepsCache},
+		{"no key", "{ name: all }", "", keepsCache},
+		{"key: none", "{ key: none }", "", keepsCache},
+		{"a header", header, "", keepsSessions},
+		{"a segment", `{ key: "path[0]" }`, "", keepsSessions},
+		{"a part of the path", `{ key: { from: path, regex: "^/t/([^/]+)" } }`, "", keepsSessions},
+		{"the client's address", "{ key: client_ip }", "", keepsSessions},
 		{"a cookie", cookie, "", keepsSessions},
 		{"Roost's cookie", `{ key: "cookie:lb", on_missing_key: set_cookie }`, "", keepsSessions},
-		{"a cookie before another key", `{ key: [ "cookie:id", client_ip ] }`, "", keepsSessions},
 		{"a conversation among the keys", `{ key: [ "header:X-Id", conversation ] }`, "", keepsConversations},
-		{"a route without a key suits any pool", `{ match: { path: /static/* }, key: none }, ` + cookie, "", keepsSessions},
-		{"a cookie and a default key", `{ match: { path: /static/* } }, ` + cookie, "", keepsSessions},
+		{"a route without a key suits any pool", `{ match: { path: /v1/models }, key: none }, { key: conversation }`, "", keepsConversations},
 		{"a conversation and a default key", `{ match: { path: /v1/models } }, { key: conversation }`, "", keepsConversations},
-		{"a cookie with spread: off", cookie, "spread: off", keepsSessions},
+		{"routes that disagree", `{ match: { path: /static/* }, key: path }, ` + cookie, "", keepsSessions},
+		{"a header with concurrency", header, "concurrency: 8", keepsCache},
+		{"a header with max_nodes", header, "max_nodes: 3", keepsCache},
 		{"a cookie with spread: true", cookie, "spread: true", keepsCache},
 		{"a cookie with remember", cookie, "remember: 5m", "sessions spread=false remember=5m0s owner=false"},
 		{"a conversation with remember", `{ key: conversation }`, "remember: 5m", "conversations spread=true remember=5m0s owner=false"},
-		{"a conversation with remember: off", `{ key: conversation }`, "remember: off", keepsCache},
-		{"a cookie with an owner", cookie, "owner: available", keepsRooms},
+		{"a conversation with concurrency", `{ key: conversation }`, "concurrency: 8", keepsConversations},
 		{"a cookie with keeps: cache", cookie, "keeps: cache", keepsCache},
 		{"sessions", header, "keeps: sessions", keepsSessions},
 		{"conversations", header, "keeps: conversations", keepsConversations},
 		{"rooms", header, "keeps: rooms", keepsRooms},
-		{"remember wins", header, "keeps: sessions, remember: 8h", "sessions spread=false remember=8h0m0s owner=false"},
-		{"spread wins", header, "keeps: conversations, spread: off", "conversations spread=false remember=10m0s owner=false"},
-		{"owner wins", header, "keeps: rooms, owner: none", "rooms spread=true remember=0s owner=false"},
+		{"sessions with remember", header, "keeps: sessions, remember: 8h", "sessions spread=false remember=8h0m0s owner=false"},
+		{"conversations without spread", header, "keeps: conversations, spread: off", "conversations spread=false remember=10m0s owner=false"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			cfg := readTwice(t, testSystem(t), fileWith(c.routes, c.pool))
@@ -65,17 +68,6 @@ func TestKeepsChoosesDefaults(t *testing.T) {
 				t.Errorf("the effective configuration lacks keeps: %s\n%s", word, cfg.Effective)
 			}
 		})
-	}
-}
-
-func TestRoutesWithConflictingKeysDefaultToCacheWithAWarning(t *testing.T) {
-	const routes = `{ match: { path: /api/* }, key: "header:X-Id" }, { key: "cookie:id" }`
-	cfg, diags := parse("roost.yaml", []byte(fileWith(routes, "")), testSystem(t))
-	if got := describeKeeps(&cfg.Pools[0]); got != keepsCache || len(diags) != 1 || diags[0].Code != CodeKeeps {
-		t.Errorf("pool with a header key and a cookie key: keeps %s, diagnostics %v; want a cache and one warning", got, diags)
-	}
-	if _, diags := parse("roost.yaml", []byte(fileWith(routes, "keeps: sessions")), testSystem(t)); len(diags) > 0 {
-		t.Errorf("with keeps: sessions: diagnostics %v, want none", diags)
 	}
 }
 
@@ -97,6 +89,9 @@ func TestKeyOfAnAnnouncedServiceImpliesKeeps(t *testing.T) {
 	for _, c := range []struct{ pool, key, want string }{
 		{"{}", "path", keepsCache},
 		{"{}", "cookie:id", keepsSessions},
+		{"{}", "header:X-Id", keepsSessions},
+		{"{ remember: 5m }", "path", keepsCache},
+		{"{ concurrency: 8 }", "header:X-Id", keepsCache},
 		{"{ limits: { head_timeout: 5m } }", "conversation", keepsConversations},
 		{"{ remember: 5m }", "conversation", "conversations spread=true remember=5m0s owner=false"},
 		{"{ remember: 5m }", "cookie:id", "sessions spread=false remember=5m0s owner=false"},
@@ -160,7 +155,7 @@ func TestRouteWithoutAKeyInheritsThePoolsCookie(t *testing.T) {
 		if got := cfg.Routes[0].Keys; len(got) != 1 || got[0].Text != "cookie:id" {
 			t.Errorf("beside %s: keys = %+v, want cookie:id", key, got)
 		}
-		if changes.ClusterDigest(cfg) == changes.ClusterDigest(read(t, fileWith(routes, "remember: 2h, keeps: cache"))) {
+		if changes.ClusterDigest(cfg) == changes.ClusterDigest(read(t, fileWith(routes, "keeps: cache"))) {
 			t.Errorf("beside %s: the digest equals that of a cache", key)
 		}
 	}
@@ -174,11 +169,13 @@ func TestRouteWithoutAKeyInAPoolWithWrittenKeeps(t *testing.T) {
 		{`{ key: "cookie:id" }`, "sessions", "cookie:id", 0},
 		{`{ match: { path: /api }, key: "header:X-Id" }, { key: "cookie:id" }`, "sessions", "cookie:id", 0},
 		{`{ key: conversation }`, "conversations", "", 0},
-		{`{ key: "header:X-Id" }`, "sessions", "", 1},
-		{`{ key: "header:X-Id" }`, "conversations", "path", 1},
-		{`{ key: none }`, "sessions", "path", 0},
+		{`{ key: "header:X-Id" }`, "sessions", "header:X-Id", 0},
+		{`{ key: "path[0]" }`, "sessions", "", 1},
+		{`{ key: "header:X-Id" }`, "conversations", "header:X-Id", 0},
+		{`{ key: none }`, "sessions", "path", 1},
 		{`{ key: "cookie:id" }`, "cache", "path", 0},
-		{`{ key: "cookie:id" }`, "rooms", "path", 1},
+		{`{ key: "cookie:id" }`, "rooms", "cookie:id", 0},
+		{`{ key: "json:room" }`, "rooms", "path", 1},
 	} {
 		text := fileWith(`{ match: { path: /admin } }, `+c.others, "keeps: "+c.keeps)
 		cfg, diags := parse("roost.yaml", []byte(text), testSystem(t))
@@ -192,23 +189,6 @@ func TestRouteWithoutAKeyInAPoolWithWrittenKeeps(t *testing.T) {
 		withPath := read(t, strings.Replace(text, "/admin }", "/admin }, key: path", 1))
 		if same := changes.ClusterDigest(cfg) == changes.ClusterDigest(withPath); same != (got == "path") {
 			t.Errorf("%s\nthe key is %q, and the digest equals that with key: path: %t", text, got, same)
-		}
-	}
-}
-
-func TestClientAddressAsKeyKeepsClients(t *testing.T) {
-	const route = "{ key: client_ip }"
-	for text, want := range map[string]bool{
-		fileWith(route, ""):            true,
-		fileWith(route, "spread: off"): true,
-		fileWith(`{ key: "query:id", on_missing_key: client_ip }`, ""):                    true,
-		fileWith(route, "spread: true"):                                                   false,
-		fileWith(route, "keeps: cache"):                                                   false,
-		fileWith(route, "owner: available"):                                               false,
-		fileWith(route, "") + "\nlisteners: { raw: { address: ':7000', protocol: tcp } }": false,
-	} {
-		if got := readTwice(t, testSystem(t), text).Pools[0].Settings.KeepsClients; got != want {
-			t.Errorf("KeepsClients = %t, want %t for\n%s", got, want, text)
 		}
 	}
 }
@@ -246,16 +226,11 @@ pools: { a: { nodes: "10.0.0.1:80" }, b: { nodes: "10.0.0.1:%d" } }`
 
 func TestConcurrencyWarnsWhereItCannotApply(t *testing.T) {
 	for settings, want := range map[string]string{
-		"concurrency: 8":                              "",
-		"concurrency: off, keeps: sessions":           "",
+		"concurrency: 8": "",
 		"concurrency: 8, limits: { in_flight: 8 }":    "",
 		"concurrency: 8, limits: { in_flight: 7 }":    "above limits.in_flight",
-		"concurrency: 8, keeps: sessions":             "has no effect",
-		"concurrency: 8, keeps: rooms":                "has no effect",
-		"concurrency: 8, owner: available":            "has no effect",
 		"concurrency: auto, limits: { in_flight: 2 }": "",
-		"concurrency: auto, keeps: sessions":          "has no effect",
-		"concurrency: 0":                              "out of range",
+		"concurrency: 0": "out of range",
 	} {
 		_, diags := parse("roost.yaml", []byte(fileWith("{ key: path }", settings)), testSystem(t))
 		if len(diags) != min(len(want), 1) || !strings.Contains(fmt.Sprint(diags), want) {

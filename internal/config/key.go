@@ -53,6 +53,7 @@ func (r *routeDraft) readKey(d *decoder, v value, pathOK bool) {
 	var token value
 	var lookup *core.Lookup
 	var decode, lower bool
+	var decodeAt value
 	if v.written() && v.n.Kind == yaml.MappingNode && v.n.Style&yaml.FlowStyle != 0 && len(v.n.Content) == 2 && isNull(v.n.Content[1]) {
 		d.fail(v, CodeKind, fmt.Sprintf(`write "{%s}"`, clip(v.n.Content[0].Value)), "YAML reads unquoted braces as a block of settings")
 		return
@@ -61,7 +62,7 @@ func (r *routeDraft) readKey(d *decoder, v value, pathOK bool) {
 	d.section(v,
 		setting{name: "from", kind: "key", required: true, read: func(v value) { from = v },
 			doc: "The key itself, written as it would be without the block."},
-		d.toggle("decode", "", &decode, "Percent-decode the value, so that `my%20pad` in a path gives the same key as in a query, which is always decoded. It applies before `regex`. Off by default; turning it on moves the keys that have escapes."),
+		d.toggle("decode", "", &decode, "Percent-decode the value, so that `my%20pad` in a path gives the same key as in a query, which is always decoded. It applies before `regex`. By default only the segments and captures of the path are decoded, and in a pool that stores data nothing is. A change moves the keys that have escapes.").storeIn(&decodeAt),
 		setting{name: "regex", kind: "regular expression (RE2)", read: func(v value) {
 			if text, ok := d.text(v); ok {
 				re, err := route.ParseRegexp(text)
@@ -108,6 +109,7 @@ func (r *routeDraft) readKey(d *decoder, v value, pathOK bool) {
 	}
 	k.Lookup = lookup
 	k.Decode = decode
+	k.DecodeNames = k.DecodeNames && !decodeAt.isExplicit()
 	k.Lower = lower
 	if hasPart(k, core.FromConversation) && (regex != nil || lookup != nil || decode || lower) {
 		d.fail(from, CodeConflict, "remove regex, look_up, decode and lower", "conversation yields a hash, not the text of the message, so it cannot be transformed or looked up")
@@ -131,11 +133,20 @@ func (r *routeDraft) addKey(d *decoder, v value, sc route.Scope, regex core.Matc
 	}
 	d.checkKeyNames(v, &k)
 	k.Regexp = regex
+	k.DecodeNames = hasPart(&k, core.FromSegment, core.FromCapture)
 	if regex != nil {
 		k.Text += " by regex"
 	}
 	r.rt.Keys = append(r.rt.Keys, k)
 	return &r.rt.Keys[len(r.rt.Keys)-1]
+}
+
+// keepStoredSpelling withdraws the default of decode in a pool that stores data, where it would give stored tenants other nodes.
+func (r *routeDraft) keepStoredSpelling(p *core.Pool) {
+	storesData := p.Settings.Keeps == core.KeepsData || p.Settings.Moves.StoresData()
+	for i := range r.rt.Keys {
+		r.rt.Keys[i].DecodeNames = r.rt.Keys[i].DecodeNames && !storesData
+	}
 }
 
 // failTemplate reports an error in a text with braces. If the path is invalid, an unknown name in
@@ -202,23 +213,24 @@ func (r *routeDraft) checkCookie(d *decoder) {
 		return
 	}
 	r.http = append(r.http, reference{r.onMissing, "set_cookie"})
+	r.obeyCookiePrefix(d)
 	if route.StickyCookie(&r.rt) == "" && !d.hasErrorIn(r.at) {
 		d.fail(r.onMissing, CodeConflict, `write key: "cookie:NAME"`, "set_cookie needs a key that is a whole cookie, without regex or look_up")
 	}
 }
 
-// checkChangingKeys warns about the header fields that do not stay the same for a client.
+// checkChangingKeys refuses the header fields that do not stay the same for a client.
 func (d *decoder) checkChangingKeys(f *configDraft) {
 	for _, r := range f.routes {
 		for _, k := range r.rt.Keys {
-			if k.Regexp != nil || len(k.Ops) != 1 || k.Ops[0].From != core.FromField {
+			if !r.key.isExplicit() || k.Regexp != nil || len(k.Ops) != 1 || k.Ops[0].From != core.FromField {
 				continue
 			}
 			switch k.Ops[0].Field {
 			case "cookie":
-				d.warn(r.keyValue(), CodeKey, "write cookie:NAME", "the key is all cookies together, so it changes whenever any of them does")
+				d.fail(r.keyValue(), CodeKey, `write cookie:NAME, or { from: "header:Cookie", regex: ".+" } for all cookies`, "the key is all cookies together, so it changes whenever any of them does")
 			case "sec-websocket-key":
-				d.warn(r.keyValue(), CodeKey, "write the part of the request that names the room or the user, such as query:room",
+				d.fail(r.keyValue(), CodeKey, "write the part of the request that names the room or the user, such as query:room, or key: none",
 					"Sec-WebSocket-Key is random, so each connection has another key")
 			}
 		}
@@ -226,7 +238,7 @@ func (d *decoder) checkChangingKeys(f *configDraft) {
 }
 
 // checkSpellings warns if a name in the path and the same name in the query would give different
-// keys in a pool with an owner. A query is always decoded, but a path only on request.
+// keys in a pool with an owner. A query is always decoded, but a path not always.
 func (d *decoder) checkSpellings(f *configDraft) {
 	queries := map[core.PoolID]string{}
 	for _, r := range f.routes {
@@ -241,7 +253,9 @@ func (d *decoder) checkSpellings(f *configDraft) {
 		if query == "" || f.pools[r.rt.Pool].conf.Intent.Policy.Owner == core.Shared {
 			continue
 		}
-		raw := func(k core.KeyProgram) bool { return !k.Decode && hasPart(&k, core.FromCapture, core.FromSegment) }
+		raw := func(k core.KeyProgram) bool {
+			return !k.Decode && !k.DecodeNames && hasPart(&k, core.FromCapture, core.FromSegment)
+		}
 		if i := slices.IndexFunc(r.rt.Keys, raw); i >= 0 {
 			text := strings.TrimSuffix(r.rt.Keys[i].Text, " by regex")
 			d.warn(r.keyValue(), CodeKey, fmt.Sprintf("write { from: %q, decode: true }", text),

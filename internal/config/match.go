@@ -61,8 +61,8 @@ func (r *routeDraft) readPaths(d *decoder, v value) (ok bool) {
 			d.failSyntax(v, CodePattern, err)
 			ok = false
 		} else if slices.ContainsFunc(m.Paths[len(m.Paths)-1].Segments, hasStrayBar) {
-			d.warn(v.atOffset(strings.IndexByte(text, '|')), CodePattern, "write whole segments, as in /(v1|v2)/x, or a list of paths",
-				"this | is compared literally, because its segment is not in parentheses as a whole")
+			d.advise(v.atOffset(strings.IndexByte(text, '|')), CodePattern,
+				mistake("this | is compared literally, because its segment is not in parentheses as a whole", "write whole segments, as in /(v1|v2)/x, or a list of paths"))
 		} else {
 			d.advise(v, CodePattern, pathAdvice(typedText(v)))
 		}

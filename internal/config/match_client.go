@@ -57,8 +57,9 @@ func hiddenClientsAdvice(l *core.Listener, m *core.Match) advice {
 		return advice{}
 	}
 	if strings.HasPrefix(l.Address, "unix:") {
-		return advice{fmt.Sprintf("no client matches, because the clients of listener %s have no address", l.Name),
-			"write proxy_protocol: true in the listener, and let the proxy in front send a PROXY header"}
+		return doubt(fmt.Sprintf("no client matches, because the clients of listener %s have no address", l.Name),
+			"write proxy_protocol: true in the listener, and let the proxy in front send a PROXY header")
+
 	}
 	host, _, _ := net.SplitHostPort(l.Address)
 	addr, _ := netip.ParseAddr(host)
@@ -71,7 +72,7 @@ func hiddenClientsAdvice(l *core.Listener, m *core.Match) advice {
 	if l.Settings.Protocol == core.ServesTCP {
 		fix += ", and write proxy_protocol: true"
 	}
-	return advice{fmt.Sprintf("no client matches, because all clients of listener %s have a loopback address", l.Name), fix}
+	return doubt(fmt.Sprintf("no client matches, because all clients of listener %s have a loopback address", l.Name), fix)
 }
 
 // matchPerNetwork yields each of m's networks, and a copy of m with only that one. It yields nothing if m has

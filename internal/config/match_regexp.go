@@ -54,7 +54,7 @@ func escapeAdvice(text string) advice {
 		}
 		differsOnlyInIgnoredCase := strings.Contains(text, "(?i") && strings.EqualFold(normal, escape)
 		if normal != escape && !differsOnlyInIgnoredCase {
-			return advice{escape + " never matches, because the path is normalized first", "write " + normal}
+			return doubt(escape+" never matches, because the path is normalized first", "write "+normal)
 		}
 	}
 	return advice{}

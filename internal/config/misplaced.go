@@ -63,10 +63,23 @@ func commonMistakeHint(path, name, text string) string {
 		return "the key belongs in a route; write " + routeExample(text) + atTopLevel(path)
 	case isTop && is("nodes", "servers", "endpoints", "targets"):
 		return "nodes belong in a pool; write " + poolExample
+	case is("owner") && strings.Contains(path, "pool"):
+		return ownerHint(text)
 	case isMain && is("timeout"):
 		return "write limits.head_timeout in the pool, to limit the wait for a response"
 	}
 	return ""
+}
+
+// ownerHint returns the setting with which a pool gives each key the kind of owner that text names.
+func ownerHint(text string) string {
+	switch {
+	case isOneOf(text, "strict"):
+		return "write keeps: rooms and strict: true in its place"
+	case isOneOf(text, "none"):
+		return "leave it out, and write keeps: cache if the pool has no keeps"
+	}
+	return "write keeps: rooms in its place, or leave it out if the pool keeps rooms or data"
 }
 
 func atTopLevel(path string) string {

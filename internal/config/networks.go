@@ -63,11 +63,13 @@ func prefixAdvice(p netip.Prefix) advice {
 	a := p.Addr()
 	switch {
 	case a.Is4In6() && p.Bits() >= mappedBits:
-		return advice{fmt.Sprintf("%s matches no client, because IPv4 clients are compared as IPv4", p),
-			"write " + netip.PrefixFrom(a.Unmap(), p.Bits()-mappedBits).Masked().String()}
+		return mistake(fmt.Sprintf("%s matches no client, because IPv4 clients are compared as IPv4", p),
+			"write "+netip.PrefixFrom(a.Unmap(), p.Bits()-mappedBits).Masked().String())
+
 	case p != p.Masked():
-		return advice{fmt.Sprintf("%s means the whole network %s, because only its first %d bits count", p, p.Masked(), p.Bits()),
-			fmt.Sprintf("write %s for one address, or %s for the network", a, p.Masked())}
+		return doubt(fmt.Sprintf("%s means the whole network %s, because only its first %d bits count", p, p.Masked(), p.Bits()),
+			fmt.Sprintf("write %s for one address, or %s for the network", a, p.Masked()))
+
 	}
 	return advice{}
 }
@@ -78,16 +80,17 @@ func singleAddressAdvice(a, previous netip.Addr) advice {
 	length, isMask := maskLength(a)
 	switch {
 	case a.IsUnspecified():
-		return advice{fmt.Sprintf("%s is a single address, which no client has", a), fmt.Sprintf("write %s/0 for all addresses", a)}
+		return mistake(fmt.Sprintf("%s is a single address, which no client has", a), fmt.Sprintf("write %s/0 for all addresses", a))
 	case isMask && previous.Is4():
-		return advice{fmt.Sprintf("the netmask %s is read as another address, so %s is not a network", a, previous),
-			"write " + netip.PrefixFrom(previous, length).Masked().String()}
+		return mistake(fmt.Sprintf("the netmask %s is read as another address, so %s is not a network", a, previous),
+			"write "+netip.PrefixFrom(previous, length).Masked().String())
+
 	case isMask:
-		return advice{fmt.Sprintf("the netmask %s is read as an address", a), fmt.Sprintf("write the network as ADDRESS/%d", length)}
+		return mistake(fmt.Sprintf("the netmask %s is read as an address", a), fmt.Sprintf("write the network as ADDRESS/%d", length))
 	case a.Zone() != "":
-		return advice{"the zone is ignored, so the address matches on every interface", "write " + a.WithZone("").String()}
+		return doubt("the zone is ignored, so the address matches on every interface", "write "+a.WithZone("").String())
 	case a.Is4() && a.IsPrivate() && a.As4()[3] == 0:
-		return advice{fmt.Sprintf("%s is a single address, not a network", a), fmt.Sprintf("add the length, as in %s/24, or /32 for one address", a)}
+		return doubt(fmt.Sprintf("%s is a single address, not a network", a), fmt.Sprintf("add the length, as in %s/24, or /32 for one address", a))
 	}
 	return advice{}
 }

@@ -54,7 +54,7 @@ func (d *decoder) readNodeTLSSettings(v value, t *core.NodeTLS) {
 				}
 			}
 			if isOn(text) || isOff(text) {
-				d.warn(v, CodeValue, "write the name, or leave it out for the host of each node", "the nodes' certificates must be for the literal name %s", quoted(text))
+				d.advise(v, CodeValue, mistake("the nodes' certificates must be for the literal name "+quoted(text), "write the name, or leave it out for the host of each node"))
 			}
 			t.ServerName = lowerASCII(text)
 		}, doc: "The name that nodes' certificates must be for. It is also sent to them (SNI). The default is the host in each node's address, or `localhost` for a unix socket. An IP address is verified, but not sent."},

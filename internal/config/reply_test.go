@@ -11,7 +11,7 @@ func TestMistakesInRouteActionsAreExplained(t *testing.T) {
 		`allow: []`:                                      "error: no network is given",
 		`match: { path: [] }`:                            "error: no path is given",
 		`match: { path: "/(a|)" }`:                       "error: an alternative cannot be empty",
-		`match: { path: "/v(1|2)" }`:                     "warning: this | is compared literally",
+		`match: { path: "/v(1|2)" }`:                     "error: this | is compared literally",
 		`respond: 404, pool: fn`:                         "error: pool has no effect",
 		`respond: 404, redirect: /`:                      "error: a route cannot have both",
 		`respond: ok`:                                    `error: "ok" is not a status`,
@@ -30,7 +30,7 @@ func TestMistakesInRouteActionsAreExplained(t *testing.T) {
 		`request_headers: { A: "{json:a}" }`:             "error: a header cannot use",
 		`request_headers: { A: $remote_addr }`:           `write "{client_ip}"`,
 		`request_headers: { A: "{jwt:sub}" }`:            "error: the JWT is not verified",
-		`response_headers: { Vary: [ Accept, Origin ] }`: "warning: this value is never used",
+		`response_headers: { Vary: [ Accept, Origin ] }`: "error: this value is never used",
 		`gzip: on`: "write compress: true", `root: /srv`: "does not serve folders", `cache: on`: "does not cache",
 		`stripPrefix: /a`: "rewrite: /*", `backup: b`: "fallback: POOL", `balance: source`: "key: none",
 	} {
@@ -82,13 +82,13 @@ routes:
 
 func TestCaptureAndQueryKeysForOneOwnerDrawAWarning(t *testing.T) {
 	for _, c := range []struct {
-		key, owner string
+		key, keeps string
 		warnings   int
-	}{{`"{pad}"`, "available", 1}, {`"{pad}"`, "none", 0}, {`{ from: "{pad}", decode: true }`, "available", 0}} {
+	}{{`{ from: "{pad}", decode: false }`, "rooms", 1}, {`{ from: "{pad}", decode: false }`, "cache", 0}, {`"{pad}"`, "rooms", 0}} {
 		_, found := parse("roost.yaml", []byte(`routes: [ { match: { path: "/p/{pad}" }, key: `+c.key+` }, { key: "query:padId" } ]
-pools: { pads: { nodes: "a:1", owner: `+c.owner+` } }`), testSystem(t))
+pools: { pads: { nodes: "a:1", keeps: `+c.keeps+` } }`), testSystem(t))
 		if len(found) != c.warnings || found.Failed() {
-			t.Errorf("key %s with owner %s: diagnostics %+v, want %d warnings and no error", c.key, c.owner, found, c.warnings)
+			t.Errorf("key %s with keeps: %s: diagnostics %+v, want %d warnings and no error", c.key, c.keeps, found, c.warnings)
 		}
 	}
 }

@@ -151,7 +151,7 @@ func TestSchemaAcceptsValidFilesInDocs(t *testing.T) {
 func TestSchemaAcceptsAlternativeForms(t *testing.T) {
 	for _, text := range []string{
 		`{ Pools: { fn: { NODES: "a:1, b:1", Allow-Link-Local: Yes, sendProxy: no, Relay: " Always" } } }`,
-		`{ pools: { fn: { nodes: [ { ADDRESS: "a:1" } ], homes: "${TWO}", spread: "${X:-on}", keeps: "${X:-cache}", hold_for: 0, owner: available } } }`,
+		`{ pools: { fn: { nodes: [ { ADDRESS: "a:1" } ], homes: "${TWO}", spread: "${X:-on}", keeps: "${X:-cache}" }, rooms: { hold_for: 0, keeps: rooms } }, routes: [ { pool: fn } ] }`,
 		`{ listeners: { web: { trusted_proxies: 10.0.0.0/8, limits: ~, forwarded: false, debug_header: 1 } }, pools: { fn: } }`,
 		`{ pools: { a: &pool { nodes: &nodes [ "a:1" ] }, b: *pool, c: { nodes: *nodes } }, routes: [ { pool: a } ] }`,
 		`{ pools: { fn: }, routes: [ { key: [ path, { from: host } ], rate: [ 5/s, { limit: 9/s, by: key } ] } ] }`,

@@ -16,7 +16,7 @@ pools:
   api:
     nodes: [ "10.0.0.11:80", "srv:_http._tcp.API.internal", "dns:api.internal:8080", " Docker:app=api ", "docker:com.example/role=web:api:80", 'docker:a="b*2"', "consul:api?tag=v2&dc=eu",
       "kubernetes:default/api:http", "kubernetes:api", "srv:api.service.consul?server=::1" ]
-    pins: { big: { nodes: "10.0.0.99:80" } }
+    pins: { /big: { nodes: "10.0.0.99:80" } }
 `)
 	want := []core.NodeSource{{Scheme: "srv", Name: "_http._tcp.api.internal"}, {Scheme: "dns", Name: "api.internal", Port: "8080"},
 		{Scheme: "docker", Name: "app=api"}, {Scheme: "docker", Name: "com.example/role=web:api", Port: "80"}, {Scheme: "docker", Name: `a="b*2"`}, {Scheme: "consul", Name: "api", Query: "dc=eu&tag=v2"},

@@ -145,8 +145,7 @@ func TestAlternativeSpellingsMatchCanonicalValue(t *testing.T) {
 		{"pools.NAME.retry.on_503", "True", "true"},
 		{"pools.NAME.retry.on_503", "Idempotent", "idempotent"},
 		{"pools.NAME.protocol", "H2C", "h2c"},
-		{"pools.NAME.owner", "Available", "available"},
-		{"pools.NAME.owner", "no", "none"},
+		{"pools.NAME.keeps", "Rooms", "rooms"},
 		{"pools.NAME.health.probe", "TCP", "tcp"},
 		{"pools.NAME.health", "{ probe: /, expect: 2XX }", "{ probe: /, expect: 200-299 }"},
 		{"pools.NAME.limits.in_flight", "UNLIMITED", "unlimited"},
@@ -366,7 +365,7 @@ func FuzzNumbers(f *testing.F) {
 
 // A warning about one setting must not discard the settings beside it.
 func TestNodeWithAWarningStaysInItsPool(t *testing.T) {
-	cfg, diags := parse("roost.yaml", []byte(`pools: { fn: { nodes: [ { address: "127.0.0.1:1", name: false }, "b=127.0.0.1:2" ], pins: { k: { nodes: [ b ] } } } }`), testSystem(t))
+	cfg, diags := parse("roost.yaml", []byte(`pools: { fn: { nodes: [ { address: "127.0.0.1:1", name: false }, "b=127.0.0.1:2" ], pins: { /k: { nodes: [ b ] } } } }`), testSystem(t))
 	if diags.Failed() || len(diags) == 0 {
 		t.Fatalf("diagnostics %+v, want a warning and no error", diags)
 	}

@@ -70,10 +70,11 @@ func (w *yamlWriter) key(key *yaml.Node, depth int) {
 func (w *yamlWriter) entry(key, val *yaml.Node, depth int) {
 	e := scalarEntry{depth, val.Style, key.Value, val.Tag, val.Value, val.LineComment}
 	text, known := w.entries[e]
-	if !known || val.Kind != yaml.ScalarNode {
+	isCached := val.Kind == yaml.ScalarNode && key.Style == 0
+	if !known || !isCached {
 		// The library modifies the nodes, which other entries may share.
 		text = dump(&yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{new(*key), new(*val)}}, depth)
-		if val.Kind == yaml.ScalarNode {
+		if isCached {
 			w.entries[e] = text
 		}
 	}

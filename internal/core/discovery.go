@@ -1,5 +1,8 @@
 package core
 
+// HostScheme is the Scheme of the sources in Pool.HostNames. Such a source lists nothing while its name leads to one server.
+const HostScheme = "host"
+
 // NodeSource is a place where a balancer looks up the nodes of a pool.
 type NodeSource struct {
 	Scheme string // dns, srv, docker, consul, kubernetes
@@ -65,7 +68,7 @@ type AnnounceRule struct {
 	Auth  *Auth    `setting:"auth"`
 
 	KeyDecides bool     `setting:"-"` // the key of each service implies what its pool keeps
-	Written    []string `setting:"-"` // settings of Pool that keep their values whatever the key implies
+	Written    []string `setting:"-"` // settings of Pool that depend on keeps, and are written
 }
 
 // Restricts reports whether the rule has a restriction.

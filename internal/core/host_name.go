@@ -44,3 +44,9 @@ func SplitHostName(addr string) (host string, port uint16) {
 	}
 	return host, uint16(number)
 }
+
+// IsNamedByHost reports whether the node's address has a host name, and the node has no other name.
+func (n *Node) IsNamedByHost() bool {
+	host, _ := SplitHostName(n.Addr)
+	return host != "" && host != "localhost" && (string(n.ID) == n.Addr || string(n.ID) == host)
+}

@@ -34,7 +34,7 @@ func (h *haproxy) match(l *core.Listener, number int, strict bool) (m haproxyMat
 	}
 	if !ok {
 		b.note("\t", "route %s is left out: its match cannot be rendered", r.Name)
-		h.broken.omit(r, "its match has unusual characters, or is too long")
+		h.broken.leaveOut(h.cfg, r, "its match has unusual characters, or is too long")
 		return m
 	}
 	b.comment("\t", "route %s", r.Name)
@@ -112,7 +112,7 @@ func (h *haproxy) hostACL(b *writer, number int, r *core.Route, strict bool) (de
 		switch {
 		case !isHost(host):
 			b.note("\t", "route %s: its host %s cannot be rendered", r.Name, host)
-			h.broken.omit(r, unusualHost)
+			h.broken.leaveOut(h.cfg, r, unusualHost)
 			continue
 		case host[0] == '*':
 			b.line("\tacl host_%d %s -m end -- %s", number, fetch, host[1:])

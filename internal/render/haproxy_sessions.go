@@ -48,6 +48,7 @@ func (h *haproxy) markNewVisitors(r *core.Route, keyless string) {
 	first := h.cookieRoute(int(r.Pool))
 	if first == nil || route.StickyCookie(first) != route.StickyCookie(r) {
 		noteIgnoredCookie(&h.writer, r, "\t")
+		h.broken.dropKey(h.cfg, r, "HAProxy sets one cookie with a plain name for a pool of sessions")
 		return
 	}
 	if r.Cookie != first.Cookie {
@@ -60,18 +61,25 @@ func (h *haproxy) markNewVisitors(r *core.Route, keyless string) {
 		withheld  = "\thttp-request unset-var(txn.roost_new) if "
 		crossSite = withheld + "{ req.fhdr(sec-fetch-site) -m str cross-site }"
 	)
-	if first.Cookie.SameSite != core.SameSiteNone {
+	sameSite := first.Cookie.SameSiteFor(false)
+	if sameSite != core.SameSiteNone {
 		h.note("\t", "route %s: HAProxy sets no spare cookie, so a visitor whose first request is a POST from another site may change nodes", r.Name)
 	}
 	if first.Cookie.Path != "" {
 		h.note("\t", "route %s: HAProxy sets no spare cookie, so a request outside the cookie's path replaces the cookie", r.Name)
 	}
-	switch first.Cookie.SameSite {
+	h.line("%s { req.fhdr(sec-fetch-dest) -m str image font style script audio video track } %s", crossSite, keyless)
+	if sameSite != first.Cookie.SameSiteFor(true) { // under HTTPS, browsers withhold nothing
+		keyless += " !{ ssl_fc } !{ req.fhdr(x-forwarded-proto) -i -m reg " + protoIsHTTPS + " }"
+	}
+	switch sameSite {
 	case core.SameSiteNone:
 		return
 	case core.SameSiteStrict:
 		h.line("%s %s", crossSite, keyless)
-	case core.SameSiteLax, core.SameSiteUnset:
+	case core.SameSiteUnset:
+		h.line("%s !METH_GET { req.fhdr(sec-fetch-dest) -m str document } %s", crossSite, keyless)
+	case core.SameSiteLax:
 		h.line("%s !METH_GET %s", crossSite, keyless)
 		h.line("%s !{ req.fhdr(sec-fetch-dest) -m str document } %s", crossSite, keyless)
 	}

@@ -14,10 +14,10 @@ func TestRoutesUseTheirPortAndOmissionsAreNoted(t *testing.T) {
 state: off
 admin: off
 routes:
-  - { name: a, match: { path: /a }, port: api, key: { from: host, look_up: "http://u:hush@db/" }, redirect_to_node: auto }
+  - { name: a, match: { path: /a }, port: api, key: { from: host, look_up: "http://u:hush@db/" } }
   - { name: b, port: web }
   - { name: c }
-pools: { p: { owner: strict, source: 10.0.0.5, ports: { web: 80 } } }`))
+pools: { p: { keeps: cache, source: 10.0.0.5, ports: { web: 80 } } }`))
 	if cfg == nil {
 		t.Fatalf("the configuration is rejected: %v", diags)
 	}
@@ -25,7 +25,7 @@ pools: { p: { owner: strict, source: 10.0.0.5, ports: { web: 80 } } }`))
 		{ID: "x", Address: "10.0.0.1:9", Weight: 1, Ports: map[string]string{"api": "10.0.0.1:81"}}, {ID: "y", Address: "10.0.0.2:9", Weight: 1}}}})
 	for program, write := range programs {
 		text := string(write(cfg).Text)
-		for _, want := range []string{"10.0.0.1:81 ", "10.0.0.2:80 ", "node y is left out", "key host cannot be rendered", "redirect_to_node", "source addresses", "owner is not applied"} {
+		for _, want := range []string{"10.0.0.1:81 ", "10.0.0.2:80 ", "node y is left out", "key host cannot be rendered", "source addresses"} {
 			if !strings.Contains(text, want) || strings.Contains(text, "hush") {
 				t.Errorf("%s: want %q and no password in the file, got:\n%s", program, want, text)
 			}

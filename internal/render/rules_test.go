@@ -81,7 +81,7 @@ func TestRulesAreRenderedOrAnError(t *testing.T) {
 		{"", admin + "response_headers: { Server: mine }", "nginx template", "route r: response_headers"},
 		{`response_headers: { X-A: "{query:a}" }`, admin + "key: none", all, "listener web: response_headers"},
 		{"", admin + `request_headers: { +X-User: "{cookie:user}" }`, "", ""},
-		{"", "match: { methods: OPTIONS }, respond: 204", "", ""},
+		{"", "match: { methods: OPTIONS }, respond: 204", "nginx template", "route r: match"},
 		{"", `match: { path: /a/* }, redirect: "/b?c=*"`, "", ""},
 		{"redirect: https", "match: { methods: PUT }, " + allow, "template", "route r: allow"},
 		{"redirect: https, trusted_proxies: 10.0.0.1", "match: { listener: web, path: /a }, " + allow, "template", "route r: allow"},
@@ -92,7 +92,7 @@ func TestRulesAreRenderedOrAnError(t *testing.T) {
 			out, err := render.File(&r, cfg, render.Machine{})
 			_, isRule := errors.AsType[render.RuleErrors](err)
 			switch fails := strings.Contains(c.fails, program); {
-			case fails != (err != nil), fails && (!isRule || !strings.Contains(err.Error(), c.want) || !render.HasMandatoryRules(cfg)):
+			case fails != (err != nil), fails && (!isRule || !strings.Contains(err.Error(), c.want)):
 				t.Errorf("%s with listener { %s } and route { %s }: error %v; want a rule error: %t (with %q)", program, c.listener, c.route, err, fails, c.want)
 			case !fails && program != "template":
 				accepts(t, program, out.Text)
@@ -246,6 +246,29 @@ func TestPoolThatKeepsDataIsAnError(t *testing.T) {
 	for _, err := range []error{errOfNginx, errOfHAProxy} {
 		if err == nil || !strings.HasPrefix(err.Error(), "route rest: keeps: data cannot be rendered") {
 			t.Errorf("rendering a pool that keeps data: error %v, want one for the route rest alone", err)
+		}
+	}
+}
+
+func TestRulesThatWouldMisrouteAreErrors(t *testing.T) {
+	for _, c := range []struct{ routes, keeps, fails string }{
+		{`{ match: { headers: { X-Stage: test } }, pool: b }, { pool: a }`, "cache", "nginx"},
+		{`{ match: { methods: PUT }, key: "query:a", pool: a }, { key: "query:b", pool: a }`, "sessions", "nginx"},
+		{`{ match: { methods: PUT }, key: "query:a", pool: a }, { key: "query:b", pool: a }`, "cache", ""},
+		{`{ key: "cookie:id", pool: a }`, "sessions", "nginx"},
+		{`{ key: "cookie:id", pool: a }`, "cache", ""},
+		{`{ key: "jwt:sub", pool: a }`, "rooms", "nginx haproxy"},
+		{`{ key: "jwt:sub", pool: a }`, "cache", ""},
+	} {
+		cfg, diags := config.Parse(t.TempDir()+"/roost.yaml", []byte("routes: [ "+c.routes+" ]\npools: { a: { nodes: 10.0.0.1:80, keeps: "+c.keeps+" }, b: { nodes: 10.0.0.2:80 } }"))
+		if cfg == nil {
+			t.Fatalf("%+v is rejected: %v", c, diags)
+		}
+		for program, r := range map[string]core.Render{"nginx": renders["nginx"], "haproxy": renders["haproxy"]} {
+			r.Listeners = []string{"web"}
+			if _, err := render.File(&r, cfg, render.Machine{}); (err != nil) != strings.Contains(c.fails, program) {
+				t.Errorf("%+v: %s gives the error %v", c, program, err)
+			}
 		}
 	}
 }

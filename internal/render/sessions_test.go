@@ -34,7 +34,6 @@ func TestUnsupportedAffinitySettingsAreNoted(t *testing.T) {
 		{`{ key: "cookie:sid" }`, "", "keeps: sessions is not applied", "on each machine separately"},
 		{`{ key: "header:X-Job" }`, "keeps: sessions", "keeps: sessions is not applied", "is not learned from responses"},
 		{`{ key: "header:X-Chat" }`, "keeps: conversations", "keeps: conversations is not applied", "keeps: conversations is not applied"},
-		{`{ key: path }`, "remember: 5m", "remember is not applied", "remember is not applied"},
 		{`{ send_to: all }`, "", "send_to: all is not applied", "send_to: all is not applied"},
 		{`{ key: "cookie:lb", on_missing_key: set_cookie, cookie: { max_age: 1h } }`, "", "set_cookie is not applied", "does not renew the cookie lb"},
 		{`{ key: "cookie:lb", on_missing_key: set_cookie, cookie: { path: "/a'%b" } }`, "", "set_cookie is not applied", "set_cookie is not applied"},
@@ -42,6 +41,7 @@ func TestUnsupportedAffinitySettingsAreNoted(t *testing.T) {
 		{`{ match: { path: /a }, key: "cookie:lb", on_missing_key: set_cookie, cookie: { path: /a } }, ` + ownCookie, "", "set_cookie is not applied", "gets the attributes of route"},
 	} {
 		cfg := withRoutes(t, c.routes, "nodes: [ a=10.0.0.1:80 ], "+c.pool)
+		cfg.Pools[0].Announced = true // otherwise some of these are errors
 		for program, want := range map[string]string{"nginx": c.nginx, "haproxy": c.haproxy} {
 			out := programs[program](cfg)
 			if !strings.Contains(strings.Join(out.Notes, "\n"), want) {

@@ -83,7 +83,11 @@ func checkTemplateListeners(cfg *core.Config) error {
 			broken.add(l, nil, setting, notInTemplates)
 		}
 		for _, r := range l.Routes {
-			broken.omit(r, notInTemplates)
+			if hasConditions(&r.Match) {
+				broken.leaveOut(cfg, r, notInTemplates)
+			} else {
+				broken.omit(r, notInTemplates)
+			}
 		}
 	}
 	if len(broken) > 0 {

@@ -19,7 +19,7 @@ func TestOlderProcessMovesClientsToNodeAddedAfterUpgrade(t *testing.T) {
 	lb := upgradable(t, fmt.Sprintf(`
 listeners: { web: { address: %q, protocol: tcp } }
 routes: [ { key: 'bytes_until:\n', pool: fleet, redirect_to_node: "MOVED {node.name} {node.host}" } ]
-pools: { fleet: { owner: available, nodes: [ a=%s ], health: { probe: none } } }
+pools: { fleet: { keeps: rooms, nodes: [ a=%s ], health: { probe: none } } }
 state: %s
 admin: { listen: off }
 `, web, first, dir))

@@ -13,7 +13,7 @@ func TestStatusShowsConfiguredValuesOverriddenByEdits(t *testing.T) {
 	file := func(homes, weight, pin string) string {
 		return `listeners: { web: { address: "127.0.0.1:0" } }
 routes: [ { pool: fn, key: path } ]
-pools: { fn: { homes: ` + homes + `, nodes: [ "a=127.0.0.1:1*` + weight + `", "b=127.0.0.1:2", "c=127.0.0.1:3" ], pins: { k: { nodes: [ ` + pin + ` ] } }, health: { probe: none } } }
+pools: { fn: { homes: ` + homes + `, nodes: [ "a=127.0.0.1:1*` + weight + `", "b=127.0.0.1:2", "c=127.0.0.1:3" ], pins: { /k: { nodes: [ ` + pin + ` ] } }, health: { probe: none } } }
 `
 	}
 	lb := start(t, file("3", "2", "a"), testOptions{})
@@ -35,17 +35,17 @@ pools: { fn: { homes: ` + homes + `, nodes: [ "a=127.0.0.1:1*` + weight + `", "b
 			t.Errorf("effective and configured values %s:\ngot  %+v\nwant %+v", when, got, want)
 		}
 	}
-	want("at the start", values{2, 0, 3, 0, 0, api.Pin{Key: "k", Nodes: []core.NodeID{"a"}, By: "file"}})
+	want("at the start", values{2, 0, 3, 0, 0, api.Pin{Key: "/k", Nodes: []core.NodeID{"a"}, By: "file"}})
 	lb.change(core.SetWeight{Pool: "fn", Node: "a", Weight: 500})
 	lb.change(core.SetHomes{Pool: "fn", Homes: 2})
-	lb.change(core.SetPin{Pool: "fn", Pin: core.PinIntent{Key: "k", Nodes: []core.NodeID{"b"}}})
-	want("after commands", values{0.5, 2, 2, 3, 1, api.Pin{Key: "k", Nodes: []core.NodeID{"b"}, By: "api", ListedNodes: []core.NodeID{"a"}}})
+	lb.change(core.SetPin{Pool: "fn", Pin: core.PinIntent{Key: "/k", Nodes: []core.NodeID{"b"}}})
+	want("after commands", values{0.5, 2, 2, 3, 1, api.Pin{Key: "/k", Nodes: []core.NodeID{"b"}, By: "api", ListedNodes: []core.NodeID{"a"}}})
 	lb.write(file("1", "3", "c"))
 	lb.reloaded()
-	want("after a reload", values{0.5, 3, 2, 1, 1, api.Pin{Key: "k", Nodes: []core.NodeID{"b"}, By: "api", ListedNodes: []core.NodeID{"c"}}})
+	want("after a reload", values{0.5, 3, 2, 1, 1, api.Pin{Key: "/k", Nodes: []core.NodeID{"b"}, By: "api", ListedNodes: []core.NodeID{"c"}}})
 	lb.write(file("2", "0.5", "b"))
 	lb.reloaded()
-	want("when the file matches the edits", values{0.5, 0, 2, 0, 0, api.Pin{Key: "k", Nodes: []core.NodeID{"b"}, By: "api"}})
+	want("when the file matches the edits", values{0.5, 0, 2, 0, 0, api.Pin{Key: "/k", Nodes: []core.NodeID{"b"}, By: "api"}})
 }
 
 func TestChangesAwaitingRestartAreReported(t *testing.T) {

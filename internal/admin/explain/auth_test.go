@@ -25,7 +25,7 @@ routes:
     pool: app
   - { name: public, match: { path: /public }, key: "header:X-Org", pool: app }
   - { name: site, auth: { pool: login, host: app.test, path: /oauth2/auth, copy: X-Org }, key: "header:X-Org", pool: app }
-pools: { app: { nodes: [ a=10.0.0.1:80 ] }, login: { nodes: [ l=10.0.0.2:80 ] } }
+pools: { app: { nodes: [ a=10.0.0.1:80 ], keeps: cache }, login: { nodes: [ l=10.0.0.2:80 ] } }
 `))
 	if cfg == nil {
 		t.Fatalf("the configuration is rejected: %v", diags)

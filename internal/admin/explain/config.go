@@ -2,6 +2,7 @@ package explain
 
 import (
 	"fmt"
+	"slices"
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
@@ -25,6 +26,27 @@ func AddConfigNotes(a *api.Explanation, cfg *core.Config) {
 			a.Notes = append(a.Notes, fmt.Sprintf("nodes from %s are not included; only a running balancer discovers them", p.Sources[0]))
 		}
 	}
+}
+
+// LimitToRoost returns an error in place of a key's nodes if only another program serves its pool. It adds a warning if
+// such a program serves some of the pool's routes.
+func LimitToRoost(k api.Key, cfg *core.Config) (api.Key, error) {
+	if cfg == nil || len(cfg.Render) == 0 {
+		return k, nil
+	}
+	for i := range cfg.Pools {
+		if p := &cfg.Pools[i]; p.ID == k.Pool && p.ServedBy != "" {
+			return api.Key{}, &core.ChangeError{Code: core.CodeBadChange,
+				Text: fmt.Sprintf("%s serves pool %q and places keys by its own hash, so Roost does not know the node of a key", p.ServedBy, p.ID)}
+		}
+	}
+	usesPool := func(r *core.Route) bool { return r.Reply == nil && r.PoolID == k.Pool }
+	for i := range cfg.Listeners {
+		if l := &cfg.Listeners[i]; l.ServedBy != "" && k.Warning == "" && slices.ContainsFunc(l.Routes, usesPool) {
+			k.Warning = fmt.Sprintf("this does not hold for listener %s, where %s places keys by its own hash", l.Name, l.ServedBy)
+		}
+	}
+	return k, nil
 }
 
 // hideVariables replaces the values of environment variables with their names, in the texts that

@@ -32,6 +32,7 @@ routes:
 pools:
   fn:
     nodes: [ a=10.0.0.1:80, b=10.0.0.2:80, c=10.0.0.3:80 ]
+    keeps: cache
     pins: { "billing/report": { nodes: [ c ] } }
 `
 

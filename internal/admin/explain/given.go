@@ -39,7 +39,7 @@ func replacePart(keys []core.KeyProgram, part *core.KeyOp, value string) (found 
 			if op.From == part.From && op.Name == part.Name && op.End == part.End && (op.Field != "" || op.Index == part.Index) {
 				keys[i].Ops[j] = core.KeyOp{From: core.FromLiteral, Name: value}
 				found = true
-				if decoded, err := url.PathUnescape(value); err == nil && keys[i].Decode && op.From != core.FromQuery {
+				if decoded, err := url.PathUnescape(value); err == nil && keys[i].Decodes(op.From) {
 					keys[i].Ops[j].Name = decoded // ExtractValue does not decode literals
 				}
 			}
@@ -79,7 +79,7 @@ func (s *report) describeKey(rt *core.Route) (subject string) {
 		p := &rt.Keys[index]
 		a.KeyProgram = p.Text
 		a.Unverified = p.Unverified()
-		a.KeyDecoded = p.Decode
+		a.KeyDecoded = p.Decode || p.DecodeNames
 		a.KeyLowered = p.Lower
 		if p.Lookup != nil {
 			s.note("%s", lookupNote(p.Lookup, string(value)))

@@ -41,7 +41,7 @@ routes:
   - { name: app, match: { listener: web, path: /app/* }, rewrite: /*, key: none }
   - { name: sticky, match: { listener: [ web, edge ] }, key: "cookie:lb", on_missing_key: set_cookie }
 pools:
-  app: { nodes: [ a=10.0.0.1:80 ] }
+  app: { nodes: [ a=10.0.0.1:80 ], keeps: cache }
 `
 
 func TestStepsOfRoutesMatchGoldenFile(t *testing.T) {

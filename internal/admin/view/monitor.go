@@ -36,7 +36,6 @@ type Tracker interface {
 	Busiest(core.PoolID) []hitrate.BusyKey
 	Failing(id core.PoolID, now mono.Time) []hitrate.FailingKey
 	KeylessRoutes(now mono.Time) []hitrate.KeylessRoute
-	SplitKeys(id core.PoolID, now mono.Time) int
 	Keys(core.PoolID) iter.Seq2[core.KeyHash, float64]
 }
 

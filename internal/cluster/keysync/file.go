@@ -25,6 +25,8 @@ import (
 const (
 	// saveEvery is how often changes are appended to the journal.
 	saveEvery = 2 * time.Second
+	// learnedGap is the least time between two appends for learned sessions, which cannot be found again if they are lost.
+	learnedGap = 25 * time.Millisecond
 	// minJournal is the size in bytes up to which a journal is not compacted.
 	minJournal = 1 << 20
 )
@@ -35,7 +37,8 @@ type files struct {
 	full    *atomicfile.State // one savedChoices with all keys
 	journal *atomicfile.State // one savedChoices a line, with later changes
 
-	mu sync.Mutex // serializes writes
+	mu       sync.Mutex // serializes writes, and guards unsynced
+	unsynced bool       // the journal has lines that survive a crash of the process, but not one of the machine
 }
 
 func newFiles(dir string, unsaved *atomicfile.Backlog, log *slog.Logger) *files {
@@ -92,9 +95,24 @@ func (k *Keys) keepJournal(ctx context.Context) {
 			return
 		case <-timer.C:
 			k.saveChanges()
+			k.files.sync()
 			timer.Prompt = len(k.memoriesToSave()) > 0
 			timer.Next(false)
+		case <-k.learned:
+			k.hasLearned.Store(false)
+			k.saveChanges()
+			select {
+			case <-ctx.Done():
+			case <-time.After(learnedGap):
+			}
 		}
+	}
+}
+
+// Learned reports that a node has issued a session. It does not block.
+func (k *Keys) Learned() {
+	if !k.hasLearned.Load() && k.hasLearned.CompareAndSwap(false, true) {
+		k.learned <- struct{}{} // empty, because hasLearned was not set
 	}
 }
 
@@ -131,7 +149,22 @@ func (f *files) appendLine(changes savedChoices) error {
 		return err
 	}
 	_, err = file.Write(append([]byte{'\n'}, line...))
-	return errors.Join(err, file.Sync(), file.Close())
+	f.unsynced = true
+	return errors.Join(err, file.Close())
+}
+
+// sync flushes the journal to the disk. It does so without the lock, and reports a failure.
+func (f *files) sync() {
+	f.mu.Lock()
+	needed := f.unsynced
+	f.unsynced = false
+	f.mu.Unlock()
+	if !needed {
+		return
+	}
+	if file, err := os.OpenFile(f.journal.Path(), os.O_WRONLY, 0); err == nil { // a compaction may have removed it
+		f.journal.Report(errors.Join(file.Sync(), file.Close()))
+	}
 }
 
 // compact replaces the full file, and removes the journal. The caller holds files.mu.

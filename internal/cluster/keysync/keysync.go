@@ -50,6 +50,8 @@ type Keys struct {
 	files       *files
 	changed     chan struct{} // signaled when pools, members or their announcements have changed
 	recalls     chan recall
+	learned     chan struct{}                // signaled when hasLearned is set
+	hasLearned  atomic.Bool                  // a session was learned since the journal was last written
 	hasPeers    atomic.Bool                  // a peer is reachable, or missesPeer is set
 	upgradeAt   atomic.Pointer[time.Time]    // when this process started, or a peer last reported that it is being replaced
 	replacingAt atomic.Pointer[time.Time]    // when a new process was last allowed to serve
@@ -90,7 +92,7 @@ func NewStepped(o Options, g Gossip) (*Keys, peers.Topic) {
 		o.Now = mono.Now
 	}
 	k := &Keys{o: o, sender: g, files: newFiles(o.State, o.Unsaved, o.Log), changed: make(chan struct{}, 1), recalls: make(chan recall, maxRecalls),
-		replaced: make(chan struct{}), warned: map[core.PoolID]bool{}}
+		learned: make(chan struct{}, 1), replaced: make(chan struct{}), warned: map[core.PoolID]bool{}}
 	k.upgradeAt.Store(new(time.Now()))
 	return k, peers.Topic{Name: keymemory.Topic, Published: k.receiveAnnouncement, Datagram: k.receiveUpdate,
 		Members: k.setBalancers, Answer: peers.Answerer(k.answer), FrequentCalls: true, Run: k.share}

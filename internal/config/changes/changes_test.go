@@ -34,7 +34,7 @@ routes:
   - { name: b, match: { path: "/b" }, pool: fn }
   - { name: c, match: { path: "/c" }, pool: other }
 pools:
-  fn: { nodes: [ a=127.0.0.1:1, b=127.0.0.1:2 ], pins: { k: { nodes: [ a ] } } }
+  fn: { nodes: [ a=127.0.0.1:1, b=127.0.0.1:2 ], keeps: cache, pins: { k: { nodes: [ a ] } } }
   other: { nodes: [ 127.0.0.1:3 ] }
 `)
 	now := parse(t, `
@@ -44,7 +44,7 @@ routes:
   - { name: a, match: { path: "/a/{x}" }, key: "header:X-Org", pool: fn }
   - { name: d, match: { path: "/d" }, pool: fn }
 pools:
-  fn: { nodes: [ a=127.0.0.1:1*2, c=127.0.0.1:4 ], homes: 2, health: { probe: /up } }
+  fn: { nodes: [ a=127.0.0.1:1*2, c=127.0.0.1:4 ], keeps: cache, homes: 2, health: { probe: /up } }
 log: { level: debug }
 `)
 	want := []string{
@@ -53,7 +53,7 @@ log: { level: debug }
 		"listener :7777: added",
 		"route b: listeners [web api] → [front more]",
 		"route a: listeners [web api] → [front more]",
-		"route a: key {x} → header:X-Org",
+		"route a: key {x}, with decoded segments → header:X-Org",
 		"route d: added",
 		"pool fn: homes 3 → 2",
 		"pool fn: health.probe tcp → /up",
@@ -121,9 +121,9 @@ routes:
   - { pool: web }
 pools:
   fn: { nodes: [ a=127.0.0.1:1, b=127.0.0.1:2 ], pins: { k: { nodes: [ a ] } }, health: { probe: /up }, limits: { in_flight: 7 } }
-  web: { nodes: [ 127.0.0.1:3 ], owner: available, homes: 1, retry: { tries: 2 } }
+  web: { nodes: [ 127.0.0.1:3 ], keeps: rooms, homes: 1, retry: { tries: 2 } }
 `
-	if got, want := ClusterDigest(parse(t, text)).String(), "d5cffa7a80f4"; got != want {
+	if got, want := ClusterDigest(parse(t, text)).String(), "75c65b7648b5"; got != want {
 		t.Errorf("ClusterDigest = %s, want %s", got, want)
 	}
 }

@@ -9,18 +9,18 @@ func TestDigestCoversTheSettingsInEffect(t *testing.T) {
 	}{
 		{"cookie:id", "", "keeps: cache", false},
 		{"cookie:id", "", "keeps: sessions", true},
-		{"cookie:id", "spread: off", "keeps: cache, spread: off", false},
+		{"cookie:id", "", "keeps: cache, spread: off", false},
 		{"client_ip", "", "keeps: cache", false},
 		{"conversation", "", "keeps: cache", false},
 		{"conversation", "", "keeps: conversations", true},
 		{"conversation", "", "remember: 10m", true},
-		{"path", "", "keeps: cache", true},
+		{"path", "", "keeps: cache", false},
 		{"conversation", "remember: 5m", "remember: 6m", false},
 		{"conversation", "", "limits: { head_timeout: 11m }", false},
-		{"path", "keeps: rooms", "owner: available", true},
+		{"path", "keeps: rooms", "keeps: rooms", true},
 		{"path", "", "spread: off", false},
 		{"path", "", "keeps: sessions", false},
-		{"path", "remember: 10m", "keeps: conversations", false},
+		{"path", "keeps: sessions, remember: 10m", "keeps: conversations", false},
 	} {
 		file := func(settings string) string {
 			return `{ routes: [ { key: "` + c.key + `" } ], pools: { app: { nodes: [ "10.0.0.1:80" ], ` + settings + " } } }"

@@ -21,7 +21,7 @@ routes:
     key: [ { from: path, look_up: ` + dir + `/a.csv }, { from: host, look_up: "http://u:hush1@db/a" } ]
     redirect_to_node: { ask: "http://cb/a?t=hush2", when: move, balancer: "lb:1" }
 pools:
-  p: { owner: available, moves: {}, source: 10.0.0.5, ports: { web: 80, api: 81 }, health: { probe: tcp }, nodes: [ { address: b, public: one } ] }
+  p: { keeps: rooms, moves: {}, source: 10.0.0.5, ports: { web: 80, api: 81 }, health: { probe: tcp }, nodes: [ { address: b, public: one } ] }
 `
 	was := parse(t, text)
 	for _, c := range []struct {
@@ -36,8 +36,8 @@ pools:
 		{"hush2", "hush3", "secrets in URLs", false},
 		{"when: move", "when: start", "→ ask http://cb/a .* at the start", true},
 		{"lb:1", "lb:2", "balancer lb:1 → lb:2", false},
-		{"available", "strict", "owner available → strict", true},
-		{"{}", "off", "moves default → off", true},
+		{"keeps: rooms", "keeps: rooms, strict: true", "strict false → true", true},
+		{"{}", "when_required", "moves default → ", true},
 		{"{}", "{ rate: 500/s }", "moves default → rate 500/s", true},
 		{"10.0.0.5", "10.0.0.6", "source", false},
 		{"web: 80", "web: 82", "ports .*web=82", true},

@@ -74,6 +74,9 @@ func keyText(k *core.KeyProgram) string {
 	if k.Decode {
 		text += ", decoded"
 	}
+	if k.DecodeNames {
+		text += ", with decoded segments"
+	}
 	if k.Lower {
 		text += ", in lower case"
 	}

@@ -14,6 +14,9 @@ func TestSlowNodeKeepsItsShareOfConversations(t *testing.T) {
 		cfg := fleetConfig(core.Shared, "abc")
 		cfg.Pools[0].Settings.Moves = core.MoveSettings{}
 		cfg.Pools[0].Settings.Remember = remember
+		if remember > 0 {
+			cfg.Pools[0].Settings.Keeps = core.KeepsConversations
+		}
 		c.all(Configured{cfg})
 		for tick := range 150 {
 			for i, n := range c.pool("lb1").Nodes {

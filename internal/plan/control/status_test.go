@@ -40,7 +40,7 @@ func TestStatusShowsTheVersionsOfReachableBalancers(t *testing.T) {
 func TestStatusShowsPortsPhasesAndLiveCounters(t *testing.T) {
 	cfg := roomsConfig("a", withPorts("api"), func(p *core.Pool) {
 		p.Settings.Keeps = core.KeepsRooms
-		p.GuessedCache = true
+		p.GuessedSessions = true
 	})
 	cfg.Listeners = []core.Listener{{Name: "web", TLS: &core.TLS{}}}
 	s := standalone(t, cfg)

@@ -12,7 +12,11 @@ import (
 func newRememberingCluster(t *testing.T, balancers, nodes int) *cluster {
 	c := newCluster(t, balancers, 1, nodes)
 	for _, b := range c.all {
-		b.change(func(p *core.PoolView) { p.Settings.Remember = time.Minute })
+		b.change(func(p *core.PoolView) {
+			p.Settings.Keeps = core.KeepsConversations
+			p.Settings.Remember = time.Minute
+			p.Kind = core.KeepsConversations
+		})
 	}
 	return c
 }

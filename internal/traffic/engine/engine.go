@@ -43,6 +43,7 @@ type Options struct {
 	Warm     *hitrate.Tracker // records where keys are served; may be nil
 	Rates    *rate.Limiter    // enforces rate limits; may be nil
 	Recaller Recaller         // may be nil
+	Learned  func()           // see proxy.Env
 	Resolver Resolver         // nil means the system's resolver
 	Log      *slog.Logger     // nil discards the log
 	Clock    mono.Clock       // nil means mono.Read

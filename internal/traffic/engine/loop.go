@@ -189,6 +189,7 @@ func newLoop(e *Engine, id int, k kernel.Kernel) *loop {
 	l.buffers.Divisor = freeListDivisor(e.opts.Loops, e.opts.Memory)
 	l.env.Now = &l.now
 	l.env.Keyless = e.opts.Warm.ObserveKeyless
+	l.env.Learned = e.opts.Learned
 	l.env.Scratch.Text = unsafeString
 	l.relayedConns = idleByNode{}
 	l.relayPeers = map[core.MemberID]*relayPeer{}

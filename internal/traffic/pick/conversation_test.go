@@ -17,6 +17,7 @@ import (
 func remembering(t testing.TB) (*core.PoolView, *core.Key, []core.NodeRef) {
 	p := pool(t, shared, equal(4)...)
 	k := key("conversation")
+	p.Settings.Keeps = core.KeepsConversations
 	p.Settings.Remember = time.Minute
 	p.Seal()
 	keymemory.Configure(p.Live, time.Minute, false, 0)

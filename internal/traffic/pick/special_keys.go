@@ -8,20 +8,20 @@ import (
 //
 //  1. A pinned key stays within its pins, even above their load limits. It goes on in its order only while none
 //     of them is available. It is never hot, and never remembered.
-//  2. A client's address, in a pool that keeps a cache only by default, stays on its node whatever the load.
+//  2. The key of a long connection, in a pool that keeps a cache only by default, stays on its node whatever the load.
 //  3. A path that is the key only by default wakes no further instance of a local service (local.go).
-//  4. A hot key chooses among several homes by their load (hot.go). Sessions are hot only with spread: true.
+//  4. A hot key chooses among several homes by their load (hot.go). Sessions are never hot.
 //
 // If rule 2, 3 or 4 finds no node, the next rule applies, and finally that of the pool's kind.
 
-// chooseForSpecialKey chooses for a pinned, moved or hot key, a client's address, or a default path. ok is false if the
+// chooseForSpecialKey chooses for a pinned, moved or hot key, a long connection, or a default path. ok is false if the
 // rule of the pool's kind must decide.
 func (s *search) chooseForSpecialKey(conv *conversation) (_ choice, ok bool) {
 	if !s.followsSlot {
 		return s.chooseForException(), true
 	}
 	if s.key.Stays {
-		if c, ok := s.chooseForClient(conv); ok {
+		if c, ok := s.chooseFirstServing(false); ok {
 			return c, true
 		}
 	}
@@ -49,12 +49,4 @@ func (s *search) chooseForException() choice {
 		}
 	}
 	return s.chooseInOrder()
-}
-
-// chooseForClient treats a client's address like a session, except that it leaves a draining node at once.
-func (s *search) chooseForClient(conv *conversation) (_ choice, ok bool) {
-	if conv.standing == onNode && s.servesSessions(conv.node) {
-		return s.chooseOrWait(conv.node, core.WhyRemembered), true
-	}
-	return s.chooseFirstServing(false)
 }

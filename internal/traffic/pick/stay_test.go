@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/core/keymemory"
 	"roost/internal/core/mono"
 	"roost/internal/traffic/pick"
 	"roost/internal/traffic/pick/sticky"
@@ -158,33 +157,17 @@ func TestSessionIsBoundWhenItsNodeAccepts(t *testing.T) {
 	}
 }
 
-func TestClientStaysUnderLoadButLeavesADrainingNode(t *testing.T) {
-	for _, remembers := range []bool{false, true} {
-		p := pool(t, shared, equal(4)...)
-		k := hashed(p, &core.Key{Bytes: []byte("client"), Stays: true})
-		o := order(p, k)
-		own := o[0]
-		why := core.WhyHome
-		next := o[1]
-		nextWhy := core.WhyNextHome
-		if remembers {
-			p.Settings.Remember = time.Minute
-			p.Seal()
-			keymemory.Configure(p.Live, time.Minute, false, 0)
-			pick.Bind(p, k.Hash, o[2], now)
-			own = o[2]
-			why = core.WhyRemembered
-			next = o[0]
-			nextWhy = core.WhyHome
-		}
-		load(p, own, 1000)
-		var tried pick.Request
-		if a := begin(t, p, k, &tried, own, why); !tried.InSession() || a.KeyCounter != nil {
-			t.Errorf("remember %t: InSession = %t, counter %v; want a session that is not spread", remembers, tried.InSession(), a.KeyCounter)
-		}
-		setState(p, own, "draining")
-		begin(t, p, k, &pick.Request{}, next, nextWhy)
+func TestConnectionStaysUnderLoadButLeavesADrainingNode(t *testing.T) {
+	p := pool(t, shared, equal(4)...)
+	k := hashed(p, &core.Key{Bytes: []byte("room"), Stays: true})
+	o := order(p, k)
+	load(p, o[0], 1000)
+	var tried pick.Request
+	if a := begin(t, p, k, &tried, o[0], core.WhyHome); !tried.InSession() || a.KeyCounter != nil {
+		t.Errorf("InSession = %t, counter %v; want a session that is not spread", tried.InSession(), a.KeyCounter)
 	}
+	setState(p, o[0], "draining")
+	begin(t, p, k, &pick.Request{}, o[1], core.WhyNextHome)
 }
 
 func TestNewcomersAdoptSessionsByWeight(t *testing.T) {

@@ -32,10 +32,8 @@ func (x *Exchange) awaitRoute(s *core.Snapshot) (reply LocalReply, ok bool) {
 	if x.head.Length > route.MaxBodyScan {
 		return bodyFaultReply(route.BodyTooLarge), false
 	}
-	for i := range x.head.Fields {
-		if f := &x.head.Fields[i]; route.EncodesBody(f.Name.In(x.text), f.Value.In(x.text)) {
-			return bodyFaultReply(route.BodyEncoded), false
-		}
+	if x.hasEncodedBody() {
+		return bodyFaultReply(route.BodyEncoded), false
 	}
 	return x.applyShared(s)
 }

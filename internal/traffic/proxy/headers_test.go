@@ -141,7 +141,7 @@ func TestCookieIsMadeOnceAndMakesTheResponsePrivate(t *testing.T) {
 	answer := lines("HTTP/1.1 200 OK", `Cache-Control: Public, max-age=60, private="a, b"`, "CDN-Cache-Control: max-age=60", "Set-Cookie: app=1", "Content-Length: 0")
 	_, got := w.respond(answer)
 	wantLines(t, got, "\r\nCache-Control: private, max-age=60\r\n", "!ublic", "!CDN", "Set-Cookie: app=1\r\n",
-		"Set-Cookie: lb="+key+"; Path=/; HttpOnly; SameSite=Lax; Secure\r\n")
+		"Set-Cookie: lb="+key+"; Path=/; HttpOnly; SameSite=None; Secure\r\n")
 
 	w.request(lines("GET / HTTP/1.1", "Host: h", "Cookie: lb="+key))
 	if _, got = w.respond(answer); string(w.x.Key.Bytes) != key || len(key) != 32 {

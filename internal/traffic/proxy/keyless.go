@@ -30,7 +30,7 @@ func (x *Exchange) takesSample(now mono.Time) bool {
 // sampleNewCookie reports some of the requests that get a cookie which browsers reject.
 func (x *Exchange) sampleNewCookie(now mono.Time) {
 	c := &x.Record.Route.Cookie
-	if c.Domain == "" && c.SameSite != core.SameSiteNone {
+	if c.Domain == "" && !sticky.NeedsHTTPS(c) {
 		return
 	}
 	isRejected := sticky.IsRejected(c, route.Hostname(x.Request.Host), x.cameByHTTPS())

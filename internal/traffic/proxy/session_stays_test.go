@@ -52,20 +52,22 @@ func TestSharedCookieKeepsItsValue(t *testing.T) {
 	}
 }
 
-func TestClientStaysOnABusyNodeButLeavesADrainingOne(t *testing.T) {
-	for _, remember := range []time.Duration{0, sessionIdle} {
+func TestConnectionStaysOnItsBusyHomeInAGuessedCache(t *testing.T) {
+	for _, keepsConnections := range []bool{true, false} {
 		s := newSite(t, core.MissingClientIP)
 		s.pool.Settings.Keeps = core.KeepsCache
-		s.pool.Settings.NoSpread = false
-		s.pool.Settings.Remember = remember
 		s.pool.Seal()
-		s.pool.Settings.KeepsClients = true
-		node, _ := s.visit("")
-		s.pool.Nodes[node].Live.InFlight.Store(1000)
-		s.wantVisit("", node)
-		s.setNode(node, core.AdminDraining, core.Healthy)
-		if moved, _ := s.visit(""); moved == node {
-			t.Errorf("remember %v: the client stayed on the draining node %d", remember, node)
+		s.route().KeepsConnections = keepsConnections
+		s.snap.Listeners[0].Settings.Upgrades = []string{"websocket"}
+		home, _ := s.visit("")
+		s.pool.Nodes[home].Live.InFlight.Store(1000)
+		s.pool.Live.InFlight.Store(1000)
+		if node, _ := s.visit(""); node == home {
+			t.Errorf("a request stayed on the busy node %d", home)
+		}
+		s.begin("", "Connection: Upgrade", "Upgrade: websocket")
+		if stays := s.x.Attempt.Node == home; stays != keepsConnections {
+			t.Errorf("with KeepsConnections: %t, a WebSocket stays at home: %t", keepsConnections, stays)
 		}
 	}
 }

@@ -286,6 +286,15 @@ func TestForgedCookieReachesOnlyNodesInService(t *testing.T) {
 func TestOwnCookieDoesNotOverwriteAnExistingOne(t *testing.T) {
 	s := newSite(t, core.MissingSetCookie)
 	s.begin("", "Sec-Fetch-Site: cross-site", "Sec-Fetch-Dest: iframe")
+	if _, set := s.finish(); set == "" {
+		t.Error("without SameSite, a frame on another site got no cookie")
+	}
+	s.begin("", "Sec-Fetch-Site: cross-site", "Sec-Fetch-Dest: image")
+	if _, set := s.finish(); set != "" {
+		t.Errorf("an image for another site got the cookie %s, want none", set)
+	}
+	s.route().Cookie.SameSite = core.SameSiteLax
+	s.begin("", "Sec-Fetch-Site: cross-site", "Sec-Fetch-Dest: iframe")
 	if _, set := s.finish(); set != "" {
 		t.Errorf("a cross-site request got the cookie %s, want none", set)
 	}

@@ -153,6 +153,11 @@ func (b *BodyScan) Fault() BodyFault { return b.scan.fault }
 // Open returns the number of parts that the rest of the body may still yield.
 func (b *BodyScan) Open() int { return b.scan.open }
 
+// FoundMember reports whether the scan has found a json: part of a key.
+func (b *BodyScan) FoundMember() bool {
+	return slices.ContainsFunc(b.scan.paths, func(p pathSearch) bool { return p.found })
+}
+
 // Value returns the value of a json: or conversation part, or nil if the scan has not found it. It implements core.BodyValues.
 func (b *BodyScan) Value(op *core.KeyOp) []byte {
 	if op.From == core.FromConversation {

@@ -86,6 +86,8 @@ func firstMistake(p *core.KeyProgram, key string) (rule, corrected string) {
 		return "contains a slash", ""
 	case first.From == core.FromLiteral && !p.Lower && !strings.HasPrefix(key, first.Name):
 		return fmt.Sprintf("begins with %q", first.Name), first.Name + key
+	case p.DecodeNames && len(p.Ops) == 1 && key != string(decodeFrom([]byte(key), 0)):
+		return "is percent-decoded", string(decodeFrom([]byte(key), 0))
 	case len(p.Ops) > 1 || p.Decode:
 		return "", ""
 	}

@@ -72,6 +72,9 @@ func parsePathRegexp(text string) (*syntax.Prog, error) {
 		switch inst := &program.Inst[i]; {
 		case inst.Op == syntax.InstEmptyWidth && syntax.EmptyOp(inst.Arg)&(syntax.EmptyWordBoundary|syntax.EmptyNoWordBoundary) != 0:
 			return nil, errorAt(0, `\b and \B are not supported in a path; write (/|$) for the end of a segment`)
+		case consumes(inst) && !matchesVisibleASCII(inst):
+			c := string(inst.Rune[len(inst.Rune)-1])
+			return nil, errorAt(0, "clients send %q percent-encoded, so this part never matches; write %%20 for a space, and the escapes of its UTF-8 bytes for another character", c)
 		case inst.Op == syntax.InstRune1 && inst.Rune[0] == '?':
 			return nil, errorAt(max(strings.Index(text, `\?`), 0), "a path ends before '?'; to match a query, write match.query")
 		}
@@ -81,6 +84,16 @@ func parsePathRegexp(text string) (*syntax.Prog, error) {
 
 func consumes(inst *syntax.Inst) bool {
 	return inst.Op == syntax.InstRune || inst.Op == syntax.InstRune1 || inst.Op == syntax.InstRuneAny || inst.Op == syntax.InstRuneAnyNotNL
+}
+
+// matchesVisibleASCII reports whether an instruction consumes a character that a path can have without an escape.
+func matchesVisibleASCII(inst *syntax.Inst) bool {
+	for c := '!'; c <= '~'; c++ {
+		if inst.MatchRune(c) {
+			return true
+		}
+	}
+	return false
 }
 
 // automatonBuilder turns each instruction of a program that consumes a character into a state.

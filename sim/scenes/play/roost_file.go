@@ -27,6 +27,8 @@ func roostFile(s *scene.Scene, listen, nodes string) string {
 		pool = append(pool, "keeps: rooms", "moves: { when: idle, remember: 8760h, grace: 1h }")
 	case s.Keys == 0:
 		route = "key: none"
+	default:
+		pool = append(pool, "keeps: cache")
 	}
 	if s.GRPC {
 		pool = append(pool, "protocol: http1") // the nodes of the model have no HTTP/2

@@ -29,7 +29,7 @@ pools:
     health: { probe: mqtt }
   found: { nodes: [ "dns:b.internal:1883" ] }
   plain: { nodes: [ "10.0.0.1:80" ] }
-  still: { owner: strict, moves: off }
+  still: { keeps: rooms, strict: true, moves: off }
   nodes:
     nodes:
       - { address: 10.0.0.1, ports: [ 1883 ] }
@@ -39,5 +39,5 @@ pools:
       - { address: "10.0.0.3:80", public: "b3.example.com:80" }
   list: { ports: [ 1883 ], nodes: [ 10.0.0.1 ] }
   a: { moves: { rate: 5/s }, source: [ 10.0.0.0/24, 10.0.0.5, 10.0.0.5 ] }
-  b: { owner: strict, moves: { rate: 500/m, every: 0s, per_minute: 25 } }
-  c: { owner: strict, moves: 500/s, health: { probe: none, port: web } }
+  b: { keeps: rooms, strict: true, moves: { rate: 500/m, every: 0s, per_minute: 25 } }
+  c: { keeps: rooms, strict: true, moves: 500/s, health: { probe: none, port: web } }

@@ -9,5 +9,5 @@ routes:
   - { pool: b }
   - { pool: a, key: conversation }
 pools:
-  a: { owner: available, ports: { web: 80 }, nodes: [ 10.0.0.1 ] }
-  b: { owner: strict, nodes: [ "10.0.0.1:80" ] }
+  a: { keeps: rooms, ports: { web: 80 }, nodes: [ 10.0.0.1 ] }
+  b: { keeps: rooms, strict: true, nodes: [ "10.0.0.1:80" ] }

@@ -108,6 +108,9 @@ func (a *applier) apply(c core.Change) (changed bool, err error) {
 	case core.LiftHold:
 		return a.liftHold(c.Node)
 	case core.SetPin:
+		if program := a.conf.ServedBy; program != "" {
+			return false, refuse(core.CodeBadChange, "%s serves pool %s and places keys by its own hash, so a pin would have no effect", program, quoted(string(a.conf.ID)))
+		}
 		return a.setPin(c.Pin)
 	case core.RemovePin:
 		return a.removePin(c.Key)

@@ -31,7 +31,6 @@ type timing struct {
 	length int32 // length of the untruncated key
 	node   core.NodeRef
 	result result
-	spread bool // see isSpreadConnection
 	name   [maxName]byte
 }
 
@@ -54,7 +53,7 @@ func (t *Tracker) Observe(a *core.Attempt, r *core.Record, rnd uint64, now mono.
 	if oneIn := p.timeOneIn.Load(); uint64(uint32(rnd))*uint64(oneIn) < everything {
 		if c := t.timings.Claim(); c != nil {
 			c.Value = timing{pool: a.Pool, route: r.Route, key: a.Key, nanos: max(r.NodeNanos, r.Nanos-r.Queued), oneIn: oneIn, length: int32(len(r.Key)),
-				node: a.Node, result: resultOf(r), spread: isSpreadConnection(r, a.Why)}
+				node: a.Node, result: resultOf(r)}
 			copy(c.Value.name[:], r.Key)
 			c.Publish()
 		} else {

@@ -35,7 +35,6 @@ type pool struct {
 	busiest   busiest
 	failures  failures
 	widenedAt second
-	splits    splits
 
 	// Written on the request path; kept apart from the first fields to avoid false sharing.
 	cameHome atomic.Uint64 // not yet added to counts.Home; scaled by weightOne
@@ -217,7 +216,4 @@ func (p *pool) countHome(m *timing, now mono.Time) {
 		return
 	}
 	p.counts.OtherNode += float64(m.oneIn)
-	if m.spread && len(homes) > 0 && p.view.Nodes[homes[0]].TakesKeys {
-		p.splits.add(m.key, now)
-	}
 }

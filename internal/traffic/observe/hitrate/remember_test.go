@@ -13,6 +13,7 @@ func TestRememberedKeysCountAsHomeOnTheirNode(t *testing.T) {
 	const keys = 100
 	w := newWorld(t, 4, keys)
 	w.change(func(p *core.PoolView) {
+		p.Settings.Keeps = core.KeepsConversations
 		p.Settings.Remember = time.Hour
 		p.Seal()
 		keymemory.Configure(p.Live, time.Hour, false, 0)

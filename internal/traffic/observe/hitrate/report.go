@@ -93,11 +93,6 @@ func (t *Tracker) Counts(id core.PoolID) Counts {
 	return p.counts
 }
 
-// SplitKeys returns the number of keys, up to four, whose long connections load has recently spread over a cache's nodes.
-func (t *Tracker) SplitKeys(id core.PoolID, now mono.Time) int {
-	return cmp.Or(t.byID[id], t.unknown).splits.count(now)
-}
-
 // Keys yields the tracked keys of a pool, each with the number of keys that it represents.
 func (t *Tracker) Keys(id core.PoolID) iter.Seq2[core.KeyHash, float64] {
 	return func(yield func(core.KeyHash, float64) bool) {

@@ -86,7 +86,9 @@ func FuzzParseSetCookie(f *testing.F) {
 
 func TestAppendAttributesFollowsCookieSettings(t *testing.T) {
 	for want, c := range map[string]core.Cookie{
-		"; Path=/; HttpOnly; SameSite=Lax":                                       {},
+		"; Path=/; HttpOnly; SameSite=Lax":                                       {SameSite: core.SameSiteLax},
+		"; Path=/; HttpOnly":                                                     {},
+		"; Path=/a; HttpOnly; SameSite=None; Secure":                             {Secure: true, Path: "/a"},
 		"; Path=/; HttpOnly; SameSite=None; Secure":                              {SameSite: core.SameSiteNone},
 		"; Domain=example.com; Path=/a; Max-Age=3600; HttpOnly; SameSite=Strict": {SameSite: core.SameSiteStrict, Domain: "example.com", Path: "/a", MaxAge: time.Hour},
 	} {

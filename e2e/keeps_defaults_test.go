@@ -1,0 +1,78 @@
+package e2e
+
+import (
+	"bytes"
+	"fmt"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+)
+
+func TestPurgeReachesAllNodesOfACacheUnlessTheFirstRefusesIt(t *testing.T) {
+	t.Parallel()
+	var reached atomic.Int64
+	cache := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		reached.Add(1)
+		if r.URL.Path == "/forbidden" {
+			w.WriteHeader(http.StatusMethodNotAllowed)
+		}
+	})
+	b := serveConfig(t, 1, fmt.Sprintf(`
+admin: { listen: ADMIN }
+listeners: { web: { address: "127.0.0.1:0" } }
+routes: [ { match: { path: /one }, send_to: one }, { name: rest } ]
+pools: { caches: { nodes: %q } }
+`, nodeList(newNode(t, cache), newNode(t, cache), newNode(t, cache))))
+	client := newClient(t, false)
+	for _, c := range []struct {
+		method, path string
+		status       int
+		nodes        int64
+	}{
+		{"PURGE", "/page", 200, 3},
+		{"BAN", "/page", 200, 3},
+		{"GET", "/page", 200, 1},
+		{"PURGE", "/one", 200, 1},
+		{"PURGE", "/forbidden", 405, 1},
+	} {
+		resp, _, err := do(client, c.method, b.url(c.path), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if nodes := reached.Swap(0); resp.StatusCode != c.status || nodes != c.nodes {
+			t.Errorf("%s %s = %d from %d nodes, want %d from %d", c.method, c.path, resp.StatusCode, nodes, c.status, c.nodes)
+		}
+	}
+}
+
+func TestSessionWhoseKeyCannotBeReadIsRefused(t *testing.T) {
+	t.Parallel()
+	b := serveConfig(t, 1, fmt.Sprintf(`
+admin: { listen: ADMIN }
+listeners: { web: { address: "127.0.0.1:0" } }
+routes: [ { key: "json:id" } ]
+pools: { app: { nodes: %q } }
+`, nodeList(echoes(t, 2)...)))
+	client := newClient(t, false)
+	for _, c := range []struct {
+		encoding, body string
+		want           int
+	}{
+		{"identity", `{"id":"a"}`, 200},
+		{"identity", `{"other":"a"}`, 200},
+		{"gzip", "\x1f\x8b", 415},
+		{"identity", `{"data":"` + strings.Repeat("x", 32<<20) + `","id":"a"}`, 413},
+	} {
+		req, _ := http.NewRequest(http.MethodPost, b.url("/"), bytes.NewBufferString(c.body))
+		req.Header.Set("Content-Encoding", c.encoding)
+		resp, err := client.Do(req)
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp.Body.Close()
+		if resp.StatusCode != c.want {
+			t.Errorf("POST of %d bytes with the encoding %s = %d, want %d", len(c.body), c.encoding, resp.StatusCode, c.want)
+		}
+	}
+}

@@ -1,0 +1,41 @@
+package intent
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"roost/internal/core"
+)
+
+// replaceHostNames removes each node whose host name is also listed as its addresses; see core.Pool.HostNames. Those
+// get the node's settings.
+func (m *merger) replaceHostNames(offers []listedNode) []listedNode {
+	byName := map[string][]*listedNode{}
+	for i := range offers {
+		if o := &offers[i]; len(o.Sources) > 0 {
+			if address, ok := strings.CutPrefix(o.Sources[0].Kind, core.HostScheme+":"); ok {
+				byName[address] = append(byName[address], o)
+			}
+		}
+	}
+	if len(byName) == 0 {
+		return offers
+	}
+	isReplaced := func(o listedNode) bool { return byName[o.Addr] != nil && o.IsNamedByHost() }
+	for _, named := range slices.Backward(offers) { // the first offer has precedence
+		if !isReplaced(named) {
+			continue
+		}
+		for _, o := range byName[named.Addr] {
+			o.Weight = named.Weight
+			o.Zone = named.Zone
+			o.Ports = named.Ports
+			o.Holds = slices.Concat(o.Holds, named.Holds)
+		}
+		if len(m.pool.Intent.Nodes) == 1 && named.inConfig { // a server may choose its site by the Host
+			m.pool.Health.Host = cmp.Or(m.pool.Health.Host, named.Addr)
+		}
+	}
+	return slices.DeleteFunc(offers, isReplaced)
+}
