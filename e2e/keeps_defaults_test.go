@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"fmt"
 	"net/http"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -74,5 +75,21 @@ pools: { app: { nodes: %q } }
 		if resp.StatusCode != c.want {
 			t.Errorf("POST of %d bytes with the encoding %s = %d, want %d", len(c.body), c.encoding, resp.StatusCode, c.want)
 		}
+	}
+}
+
+func TestUpgradeWithoutStoredTablesKeepsThePlacement(t *testing.T) {
+	t.Parallel()
+	for _, first := range []string{releasedBinary(t), roostBinary(t)} {
+		m := newMembers(t, "memory", nodeList(echoes(t, 3)...))[0]
+		m.gossip = ""
+		m.bin = filepath.Join(shortDir(t), "roost")
+		install(t, first, m.bin)
+		m.config = strings.Replace(memberConfig, "health: { probe: /healthz }", "keeps: sessions\n    remember: off", 1)
+		boot(t, m)
+		was := m.places(t)
+		install(t, roostBinary(t), m.bin)
+		m.upgrade(t)
+		stayed(t, was, "", m)
 	}
 }
