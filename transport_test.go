@@ -16,10 +16,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost"
-	"roost/internal/testkit/clocktest"
 )
 
 // pool is three servers behind a Transport.
@@ -274,7 +274,7 @@ func (n *network) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 func TestDeadNodeIsRetriedWithBackoffAndGetsItsKeysBack(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		router := newRouter(t, endpoints(3), nil)
 		home := router.Homes("/")[0].Addr
 		base := &network{down: home}
@@ -306,7 +306,7 @@ func TestDeadNodeIsRetriedWithBackoffAndGetsItsKeysBack(t *testing.T) {
 
 func TestTimeoutOfTheCallerEjectsOnlyANodeThatIsSlowToConnect(t *testing.T) {
 	for timeout, ejected := range map[time.Duration]bool{time.Millisecond: false, time.Second: true} {
-		clocktest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			router := newRouter(t, endpoints(3), nil)
 			base := &network{down: router.Homes("/")[0].Addr, timeout: time.Minute}
 			client := &http.Client{Transport: &roost.Transport{Router: router, Base: base}, Timeout: timeout}

@@ -1,5 +1,5 @@
 # `make docker-build` builds the images roost and fnlb with a Docker daemon. `make image` builds the same images without a daemon.
-FROM --platform=$BUILDPLATFORM golang:1.26.8 AS build
+FROM --platform=$BUILDPLATFORM golang:1.27.5 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

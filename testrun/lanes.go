@@ -68,7 +68,7 @@ var (
 	// sequentialTests are the same for single tests of other packages: each runs in one goroutine.
 	sequentialTests = map[string][]string{
 		"./guards": {"TestLinksInDocsResolve", "TestPagesNamedOutsideTheManualExist", "TestTheArchitecturePageListsEveryFolder", "TestTidy", "TestArchitecture",
-			"TestRootPackageDependsOnlyOnPurePackages", "TestOnlyClocktestStartsAFakeClock"},
+			"TestRootPackageDependsOnlyOnPurePackages"},
 		"./internal/cli/top": {"FuzzScreen"},
 		"./internal/plan/control": {"TestProbesAreNotLeftToPeersThatDoNotReport", "TestPreviewMatchesTheAppliedChange",
 			"TestFailureReportsOfFiftyBalancersAreMergedOnce", "TestThousandNodeFailuresAreReportedTogether",

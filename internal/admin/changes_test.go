@@ -8,16 +8,16 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
-	"roost/internal/testkit/clocktest"
 )
 
 func TestChangeRequestsMapToChanges(t *testing.T) {
 	const pool, node = "/api/v1/pools/fn", "/api/v1/pools/fn/nodes/n2"
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		hold := func(kind core.HoldKind, deadline time.Duration) core.Hold {
 			return core.Hold{Kind: kind, Cause: "operator", Deadline: deadline} // Options.Change sets the time
 		}

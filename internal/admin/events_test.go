@@ -16,7 +16,6 @@ import (
 	"time"
 
 	"roost/internal/admin/api"
-	"roost/internal/testkit/clocktest"
 )
 
 func TestEventsConformToSlogHandlerRules(t *testing.T) {
@@ -176,7 +175,7 @@ func follow(t *testing.T, e *Events, after uint64) (text func() string) {
 }
 
 func TestStreamSendsHistoryNewEventsAndHeartbeats(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		e := NewEvents(slog.DiscardHandler)
 		log := slog.New(e)
 		log.Info("first", "n", 1)
@@ -202,7 +201,7 @@ func TestStreamSendsHistoryNewEventsAndHeartbeats(t *testing.T) {
 }
 
 func TestLaggingStreamGetsGapEvent(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		e := NewEvents(slog.DiscardHandler)
 		first := e.ring.first
 		for i := range maxKept + 10 {

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
-	"roost/internal/testkit/clocktest"
 )
 
 func TestBadRequestsGetProblemDetails(t *testing.T) {
@@ -39,7 +39,7 @@ func TestBadRequestsGetProblemDetails(t *testing.T) {
 		{"GET", "/api/v1/status", strings.Repeat("x", maxBody+1), nil, 413, api.CodeTooLarge, "65536"},
 		{"GET", "/api/v1/status", "{}", nil, 400, api.CodeBadBody, "takes no body"},
 		{"GET", "/api/v1/pools/web/rebalance", "", nil, 422, api.CodeInvalid, "does not move connections"},
-		{"POST", "/api/v1/pools/fn/nodes", `{"address":"10.0.0.9:80","ports":{"mqtt":65536}}`, nil, 422, api.CodeInvalid, "65536"},
+		{"POST", "/api/v1/pools/fn/nodes", `{"address":"10.0.0.9:80","ports":{"mqtt":65536}}`, nil, 422, api.CodeInvalid, "body.ports.mqtt: the number is out of range"},
 		{"POST", node + "/undrain", "{}", nil, 400, api.CodeBadBody, "takes no body"},
 		{"GET", "/api/v1/status", "", []string{"Origin", "http://evil.example"}, 403, api.CodeOriginForeign, "origin"},
 		{"GET", "/api/v1/status", "", []string{"Origin", "null"}, 403, api.CodeOriginForeign, "origin"},
@@ -58,7 +58,7 @@ func TestBadRequestsGetProblemDetails(t *testing.T) {
 		{"PATCH", node, "{", nil, 400, api.CodeBadBody, "body: "},
 		{"PATCH", node, "{\"weight\":1,\"\xff\":2}", nil, 400, api.CodeBadBody, "not valid UTF-8"},
 		{"PUT", "/api/v1/pools/fn/pins", "{\"key\":\"a\xff\",\"homes\":1}", nil, 400, api.CodeBadBody, "not valid UTF-8"},
-		{"PATCH", node, `{"weight":1e400}`, nil, 400, api.CodeBadBody, "body: number 1e400 has the wrong type or is out of range"},
+		{"PATCH", node, `{"weight":1e400}`, nil, 400, api.CodeBadBody, "body: weight: number 1e400 has the wrong type or is out of range"},
 		{"PATCH", node, `{"weight":1} x`, nil, 400, api.CodeBadBody, "body: "},
 		{"PATCH", node, `{"weight":1}{"weight":2}`, nil, 400, api.CodeBadBody, "body: "},
 		{"PATCH", node, `{"weight":1,"weight":2}`, nil, 400, api.CodeBadBody, `duplicate property "weight"`},
@@ -109,8 +109,8 @@ func TestBadRequestsGetProblemDetails(t *testing.T) {
 func TestBodyErrorListIsTruncated(t *testing.T) {
 	w := call(New(options()), "PATCH", "/api/v1/pools/fn/nodes/n2", `{"weight":1,`+manyFields(4000)+`}`)
 	p := problem(t, w.Code, w.Header(), w.Body.String())
-	if w.Code != 422 || len(p.Errors) != maxMistakes || !strings.HasSuffix(p.Detail, "; and 3980 more") {
-		t.Errorf("4000 unknown fields: status %d, %d errors, detail %.200s; want 422, %d errors and \"and 3980 more\"", w.Code, len(p.Errors), p.Detail, maxMistakes)
+	if w.Code != 422 || len(p.Errors) != maxMistakes || !strings.HasSuffix(p.Detail, "; and more") {
+		t.Errorf("4000 unknown fields: status %d, %d errors, detail %.200s; want 422, %d errors and \"and more\"", w.Code, len(p.Errors), p.Detail, maxMistakes)
 	}
 }
 
@@ -229,7 +229,7 @@ func TestOnlyHealthIsServedWithoutToken(t *testing.T) {
 }
 
 func TestWrongTokenLoggingIsRateLimited(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := new(fake)
 		s := New(f.options())
 		for range 1000 {

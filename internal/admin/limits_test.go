@@ -13,7 +13,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"roost/internal/admin/api"
-	"roost/internal/testkit/clocktest"
 )
 
 func TestStopIsRefusedOverTCP(t *testing.T) {
@@ -21,7 +20,7 @@ func TestStopIsRefusedOverTCP(t *testing.T) {
 }
 
 func TestLoginLastsTwelveHoursByDefault(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		if got := time.Until(*logIn(t, New(options()), "{}").Expires); got != 12*time.Hour {
 			t.Errorf("the login expires in %v, want 12h", got)
 		}
@@ -29,7 +28,7 @@ func TestLoginLastsTwelveHoursByDefault(t *testing.T) {
 }
 
 func TestConcurrentScrapesAreLimited(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		release := make(chan float64)
 		defer close(release)
 		m := Metrics{registry: prometheus.NewRegistry()}
@@ -63,7 +62,7 @@ func (backlog) Close() error   { return nil }
 func (backlog) Addr() net.Addr { return &net.TCPAddr{IP: net.IPv6loopback} }
 
 func TestConnectionsOverTheLimitStayInTheBacklog(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
 		ln := make(backlog, maxConns+3)
 		for range cap(ln) {

@@ -12,12 +12,12 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
 	"roost/internal/machine/atomicfile"
-	"roost/internal/testkit/clocktest"
 )
 
 // withLink gives s an unused link with that secret.
@@ -106,7 +106,7 @@ func TestALinkWorksOnce(t *testing.T) {
 }
 
 func TestLinksAreLimitedAndExpireAfterAMinute(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := New(options())
 		var made []api.Link
 		for range maxLinks {
@@ -148,7 +148,7 @@ func TestLinkURLPointsToTheAdminListener(t *testing.T) {
 }
 
 func TestSessionIsValidAcrossProcessesUntilExpiry(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		login := logIn(t, New(options()), `{"lifetime":"1h","read_only":true}`)
 		next := New(options())
 		time.Sleep(time.Hour - time.Second)
@@ -164,7 +164,7 @@ func TestSessionIsValidAcrossProcessesUntilExpiry(t *testing.T) {
 }
 
 func TestLogoutEndsOnlyItsOwnLoginAlsoInTheNextProcess(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		o := options()
 		o.Logouts = &atomicfile.State{Dir: t.TempDir(), Name: "logouts"}
 		s := New(o)
@@ -258,7 +258,7 @@ func FuzzSessionToken(f *testing.F) {
 }
 
 func TestAStreamEndsWithItsSession(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		o := options()
 		o.FollowView = func(context.Context, api.Screen) (iter.Seq2[string, []byte], error) {
 			return func(yield func(string, []byte) bool) {

@@ -93,15 +93,15 @@ func transform(_ huma.Context, _ string, v any) (any, error) {
 	}
 	f := refuse(m.Status, code, "%s", m.Detail)
 	for _, e := range m.Errors { // omit e.Value, which echoes the input
-		f.Errors = append(f.Errors, core.Mistake{Path: e.Location, Code: code, Message: e.Message})
+		f.Errors = append(f.Errors, core.Mistake{Path: e.Location, Code: code, Message: cmp.Or(e.Message, outOfRange)})
 	}
 	slices.SortFunc(f.Errors, func(a, b core.Mistake) int {
 		return cmp.Or(cmp.Compare(a.Path, b.Path), cmp.Compare(a.Message, b.Message))
 	})
 	more := ""
-	if n := len(f.Errors) - maxMistakes; n > 0 {
+	if len(f.Errors) > maxMistakes {
 		f.Errors = f.Errors[:maxMistakes]
-		more = fmt.Sprintf("; and %d more", n)
+		more = "; and more" // huma stops counting at some point
 	}
 	var lines []string
 	for _, e := range f.Errors {
@@ -112,6 +112,9 @@ func transform(_ huma.Context, _ string, v any) (any, error) {
 	}
 	return f, nil
 }
+
+// outOfRange replaces the empty message that huma has for a number in a map that is too large for its type.
+const outOfRange = "the number is out of range"
 
 // writeJSON encodes v without HTML escaping, since the output is for scripts.
 func writeJSON(b *bytes.Buffer, v any) error {

@@ -93,10 +93,9 @@ func (r *router) eventRoute() {
 				stream(q.Context(), w, r.options.Events, in.LastEventID, in.Follow)
 			}}, nil
 		}, func(op *huma.Operation, _ *operation) {
-			r.api.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[api.Event](), true, "Event")
 			op.Description = "Server-sent events (HTML Living Standard, 9.2). Each event has an id, and an Event object as its data. " +
 				"An event named gap means that some events after Last-Event-ID are no longer stored. A comment is sent every 15 s."
 			op.Responses = map[string]*huma.Response{"200": {Description: "OK", Content: map[string]*huma.MediaType{
-				eventStream: {Schema: &huma.Schema{Type: huma.TypeString, Description: "the data of each event is an Event"}}}}}
+				eventStream: r.eventsOf("an Event", reflect.TypeFor[api.Event]())}}}
 		})
 }

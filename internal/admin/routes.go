@@ -165,3 +165,14 @@ func add[I, O any](r *router, method, path, id, summary string, offered bool, er
 func notOffered() *failure {
 	return refuse(http.StatusNotImplemented, api.CodeNotOffered, "this balancer does not support the operation")
 }
+
+// eventsOf describes a stream whose events have the given types of data. OpenAPI 3.1 has no field for these, and huma
+// drops a schema that nothing refers to, so an extension lists them.
+func (r *router) eventsOf(description string, types ...reflect.Type) *huma.MediaType {
+	var data []*huma.Schema
+	for _, t := range types {
+		data = append(data, r.api.OpenAPI().Components.Schemas.Schema(t, true, t.Name()))
+	}
+	return &huma.MediaType{Schema: &huma.Schema{Type: huma.TypeString, Description: "the data of each event is " + description,
+		Extensions: map[string]any{"x-event-data": data}}}
+}

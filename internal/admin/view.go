@@ -70,10 +70,9 @@ func (r *router) viewRoutes() {
 				}
 			}}, nil
 		}, func(op *huma.Operation, _ *operation) {
-			r.api.OpenAPI().Components.Schemas.Schema(reflect.TypeFor[api.ViewChange](), true, "ViewChange")
 			op.Description = "Server-sent events (HTML Living Standard, 9.2). The first event is named view and has a View as its data. It is followed every second by " +
 				"a change event with a ViewChange, or by another view event. The stream ends when the pool or service is removed, or when the balancer stops or is upgraded."
 			op.Responses = map[string]*huma.Response{"200": {Description: "OK", Content: map[string]*huma.MediaType{
-				eventStream: {Schema: &huma.Schema{Type: huma.TypeString, Description: "the data of each event is a View or a ViewChange"}}}}}
+				eventStream: r.eventsOf("a View or a ViewChange", reflect.TypeFor[api.View](), reflect.TypeFor[api.ViewChange]())}}}
 		})
 }

@@ -16,7 +16,6 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/sourcekind"
 	"roost/internal/discover/nodelist"
-	"roost/internal/testkit/clocktest"
 )
 
 // fakeSource is a source whose answer the test sets.
@@ -184,7 +183,7 @@ func (b *balancer) status(pool string) core.SourceStatus {
 }
 
 func TestNodesFollowTheirSource(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBalancer(t, "")
 		api := b.source("test:api")
 		api.set("a:1 b:1 c:1 d:1")
@@ -219,7 +218,7 @@ func TestNodesFollowTheirSource(t *testing.T) {
 }
 
 func TestExactAnswerNeedsNoConfirmation(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBalancer(t, "")
 		api := b.source("test:api")
 		api.set("exact a:1 b:1 c:1")
@@ -233,7 +232,7 @@ func TestExactAnswerNeedsNoConfirmation(t *testing.T) {
 }
 
 func TestShrunkenListNeedsConfirmation(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBalancer(t, "")
 		api := b.source("test:api")
 		api.set("a:1 b:1 c:1 d:1 e:1")
@@ -259,7 +258,7 @@ func TestShrunkenListNeedsConfirmation(t *testing.T) {
 }
 
 func TestStartDoesNotWaitForUnresponsiveSource(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		state := t.TempDir()
 		b := newBalancer(t, state)
 		b.source("test:api").set("a:1 b:1 c:1")
@@ -285,7 +284,7 @@ func TestStartDoesNotWaitForUnresponsiveSource(t *testing.T) {
 }
 
 func TestReloadReplacesThePoolsSource(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBalancer(t, t.TempDir())
 		b.source("test:one").set("a:1")
 		b.source("test:two").set("b:1")
@@ -307,7 +306,7 @@ func TestReloadReplacesThePoolsSource(t *testing.T) {
 }
 
 func TestSourcesContinueWhenOtherPoolsAreRejected(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBalancer(t, t.TempDir())
 		b.source("test:one").set("a:1")
 		b.source("test:two").set("b:1")
@@ -325,7 +324,7 @@ func TestSourcesContinueWhenOtherPoolsAreRejected(t *testing.T) {
 }
 
 func TestRejectedListingIsRetried(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBalancer(t, "")
 		b.source("test:api").set("a:1")
 		b.configure(map[string]string{"api": "api"})
@@ -365,7 +364,7 @@ func (s busy) Follow(ctx context.Context, onAnswer func(nodelist.Answer)) error 
 
 // Tables of ten thousand nodes take a while, and a rollout changes all of them.
 func TestOnlyLatestAnswerIsQueuedForBusyBalancer(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		b := newBalancer(t, "")
 		b.sources.o.Open = func(core.NodeSource) (Source, error) { return busy{100}, nil }
 		b.sources.o.List = func(ctx context.Context, l core.Listing) error {

@@ -15,7 +15,6 @@ import (
 
 	"roost/internal/core/mono"
 	"roost/internal/discover/announced"
-	"roost/internal/testkit/clocktest"
 	"roost/internal/testkit/waittest"
 )
 
@@ -88,7 +87,7 @@ func TestCloseIsAnnouncedInTheLastPartOfTheDelay(t *testing.T) {
 		{5 * time.Second, 3 * time.Second},
 		{2 * time.Second, time.Second}, // at most the second half
 	} {
-		clocktest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			b := &Balancer{o: Options{DrainDelay: c.delay}, announced: announced.New(slog.New(slog.DiscardHandler))}
 			b.delaySkipped = t.Context()
 			began := time.Now()

@@ -4,17 +4,17 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost/internal/core"
 	"roost/internal/machine/atomicfile"
-	"roost/internal/testkit/clocktest"
 )
 
 func TestUnsavedFileIsWrittenSoonAfterAnOutageOfAnyLength(t *testing.T) {
 	const promised = 5 * time.Second
 	for _, outage := range []time.Duration{time.Second, 41 * time.Second, time.Hour + time.Second} {
-		clocktest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			b := &Balancer{unsaved: atomicfile.NewBacklog(nil)}
 			go b.retryFiles(t.Context())
 			reported := func() []core.UnsavedFile {

@@ -1,6 +1,6 @@
 module oldgossip
 
-go 1.26.8
+go 1.27.0
 
 require (
 	github.com/armon/go-metrics v0.0.0-20180917152333-f0300d1749da

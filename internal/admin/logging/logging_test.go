@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/testkit/clocktest"
 )
 
 // blockedWriter blocks each Write until shut is closed.
@@ -23,7 +22,7 @@ func (s blockedWriter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-func TestBlockedLogDropsLinesAndReportsTheCount(t *testing.T) { clocktest.Run(t, testBlockedLog) }
+func TestBlockedLogDropsLinesAndReportsTheCount(t *testing.T) { synctest.Test(t, testBlockedLog) }
 
 func testBlockedLog(t *testing.T) {
 	w := blockedWriter{make(chan struct{}), make(chan string, 10)}

@@ -8,12 +8,12 @@ import (
 	"maps"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/testkit/clocktest"
 	"roost/internal/traffic/observe/hitrate"
 )
 
@@ -76,7 +76,7 @@ func (k *tracker) Keys(core.PoolID) iter.Seq2[core.KeyHash, float64]   { return 
 
 // inWorld runs a test in virtual time, with pools p0, p1… of healthy nodes n0, n1… Every key has the homes n0 and n1.
 func inWorld(t *testing.T, pools, nodes int, test func(*testing.T, *world)) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := &world{t: t, outcomes: map[core.PoolID]*core.Outcomes{}, status: core.Status{Ready: true, Reload: core.ReloadStatus{OK: true}},
 			routes: map[[2]string][2]uint64{}, refusals: map[[2]string]uint64{}}
 		s := &core.Snapshot{}

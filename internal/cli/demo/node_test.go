@@ -3,9 +3,8 @@ package demo
 import (
 	"container/list"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"roost/internal/testkit/clocktest"
 )
 
 // testNode returns a node without a listener.
@@ -16,7 +15,7 @@ func testNode(capacity int) *node {
 }
 
 func TestConcurrentCallsShareOneColdStart(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		n := testNode(3)
 		start := time.Now()
 		if got := n.call(1).Sub(start); got != time.Second {

@@ -3,9 +3,8 @@ package demo
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"roost/internal/testkit/clocktest"
 )
 
 func TestStatsClassifyRepeatedColdStarts(t *testing.T) {
@@ -51,7 +50,7 @@ func TestLatenciesCoverOnlyTheRecentWindow(t *testing.T) {
 }
 
 func TestPerSecondColdStartHistoryIsBounded(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		l := newStats(1)
 		start := time.Now()
 		l.begin(start)

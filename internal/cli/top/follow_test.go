@@ -4,11 +4,11 @@ import (
 	"context"
 	"errors"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
-	"roost/internal/testkit/clocktest"
 )
 
 func TestFollowReconnectsAndGivesUp(t *testing.T) {
@@ -27,7 +27,7 @@ func TestFollowReconnectsAndGivesUp(t *testing.T) {
 		"v-":     {ErrGone, true, pool},
 		"vs":     {ErrGone, true, pool},
 	} {
-		clocktest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			s := showing(sample(3), 80, 24)
 			n := 0
 			lost := false

@@ -11,12 +11,12 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost/internal/cluster/gossip"
 	"roost/internal/cluster/gossip/gossiptest"
 	"roost/internal/core"
-	"roost/internal/testkit/clocktest"
 	"roost/internal/testkit/waittest"
 )
 
@@ -140,7 +140,7 @@ func agree(all []*member, names string) func() bool {
 
 // bubble runs f with a fake clock, and waits for the goroutines that f started.
 func bubble(t *testing.T, f func(t *testing.T)) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		t.Cleanup(func() { time.Sleep(30 * time.Second) }) // memberlist's goroutines exit after their timeouts
 		f(t)
 	})

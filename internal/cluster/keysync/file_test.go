@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost/internal/core"
@@ -16,7 +17,6 @@ import (
 	"roost/internal/core/mono"
 	"roost/internal/machine/atomicfile"
 	"roost/internal/machine/upgrade"
-	"roost/internal/testkit/clocktest"
 )
 
 // sessionOptions is like newOptions for a pool that keeps sessions.
@@ -58,7 +58,7 @@ func wantSaved(t *testing.T, state string, keys []core.KeyHash) {
 }
 
 func TestSessionsAreSavedWithinSeconds(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		state := t.TempDir()
 		k, m := startIn(t, state)
 		ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)

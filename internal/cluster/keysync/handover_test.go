@@ -4,13 +4,13 @@ import (
 	"errors"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost/internal/cluster/gossip"
 	"roost/internal/cluster/peers/peerstest"
 	"roost/internal/core"
 	"roost/internal/core/keymemory"
-	"roost/internal/testkit/clocktest"
 	"roost/internal/testkit/waittest"
 )
 
@@ -59,7 +59,7 @@ func TestRecallWaitsLongerOnlyDuringAnUpgrade(t *testing.T) {
 		"silent peer in an upgrade": {[]core.Member{{ID: "silent"}}, true, returnsWithin},
 		"missing peer at the start": {nil, true, returnsWithin},
 	} {
-		clocktest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			o, m := newOptions(t, "")
 			o.ReachesAll = func() bool { return c.peers != nil }
 			k := New(o)

@@ -21,7 +21,6 @@ import (
 	"roost/internal/plan/control"
 	"roost/internal/plan/tables/tablecache"
 	"roost/internal/store"
-	"roost/internal/testkit/clocktest"
 	"roost/internal/testkit/waittest"
 )
 
@@ -119,7 +118,7 @@ func (n *network) awaitMembers(p *Peers, count int) {
 }
 
 func TestReplacedProcessDoesNotOverwriteSuccessorsFiles(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		replaced := make(chan struct{})
 		p := New(Options{Config: &core.Config{}, Replaced: replaced})
 		ctx, cancel := context.WithCancel(t.Context())
@@ -151,7 +150,7 @@ func TestShutdownKeepsSavedPeerLists(t *testing.T) {
 }
 
 func TestGossipStartFailureIsLoggedOnce(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		log := &lines{}
 		p := New(Options{Config: &core.Config{}, Log: slog.New(slog.NewTextHandler(log, nil))}) // fails, because the member has no name
 		ctx, cancel := context.WithTimeout(t.Context(), bindTimeout/2)

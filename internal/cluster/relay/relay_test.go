@@ -13,10 +13,10 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/testkit/clocktest"
 	"roost/internal/testkit/waittest"
 )
 
@@ -182,7 +182,7 @@ func TestRefusedRequestsIncludeAReason(t *testing.T) {
 }
 
 func TestConnectWithoutAResponseTimesOut(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		near, far := net.Pipe()
 		defer near.Close()
 		go io.Copy(io.Discard, far)

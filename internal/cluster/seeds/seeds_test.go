@@ -14,13 +14,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/miekg/dns"
 
 	"roost/internal/cluster/gossip"
 	"roost/internal/core"
-	"roost/internal/testkit/clocktest"
 	"roost/internal/testkit/waittest"
 )
 
@@ -95,7 +95,7 @@ func TestHangingCommandDoesNotBlockLateFile(t *testing.T) {
 }
 
 func TestSourcesArePolledEveryMinuteAndSoonerOnFailure(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		var polls []time.Time
 		ctx, cancel := context.WithCancel(t.Context())

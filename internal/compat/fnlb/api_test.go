@@ -7,12 +7,12 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/testkit/budgettest"
-	"roost/internal/testkit/clocktest"
 )
 
 // doRequest sends one request, and returns the response's status, Content-Type and body.
@@ -158,7 +158,7 @@ func TestAPILimitsTableSize(t *testing.T) {
 }
 
 func TestStatisticsAreAggregatedPerSecondAndClearedOnRead(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		lb := new(balancer).lb(t)
 		at := func(after time.Duration) mono.Time {
 			return mono.Of(time.Date(2026, 11, 20, 17, 10, 59, 647620552, time.UTC).Add(after))

@@ -5,13 +5,12 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"roost/internal/testkit/clocktest"
 )
 
 func TestGateAdmitsOwnNetworksAndSeedsAndReportsOthers(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		own := []netip.Addr{netip.MustParseAddr("198.51.100.1"), netip.MustParseAddr("2001:db8:0:100::1")}
 		g := newGate(own, func() []string { return []string{"lb.example:7946", "192.0.2.1:7946"} }, slog.New(slog.DiscardHandler))
 		for want, addresses := range map[bool]string{

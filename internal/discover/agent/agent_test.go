@@ -8,13 +8,13 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost/internal/cluster/gossip"
 	"roost/internal/cluster/messages"
 	"roost/internal/core"
 	"roost/internal/plan/control"
-	"roost/internal/testkit/clocktest"
 	"roost/internal/testkit/waittest"
 )
 
@@ -75,7 +75,7 @@ func TestNodesAreAnnouncedThenDrainedThenRemoved(t *testing.T) {
 }
 
 func TestJoinWaitsForTheNetwork(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var log strings.Builder
 		tries := 0
 		try := func() (*gossip.Cluster, error) {

@@ -10,13 +10,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost/internal/config"
 	"roost/internal/core"
 	"roost/internal/plan/control"
 	"roost/internal/plan/health/probe"
-	"roost/internal/testkit/clocktest"
 )
 
 // startAnnouncer runs an announcer until the test ends. faults maps an address to the result of its health check: "refuses", "hangs",
@@ -75,7 +75,7 @@ func servicesOf(lines ...string) (r reading) {
 }
 
 func TestAnnouncementContentAndTiming(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		faults, files, leave, next := startAnnouncer(t)
 		one, _ := config.ServiceFromFlags(config.ServiceFlags{Domains: []string{"a"}, Port: "1"})
 		two, _ := config.ServiceFromFlags(config.ServiceFlags{Domains: []string{"b"}, Port: "2"})
@@ -104,7 +104,7 @@ func TestAnnouncementContentAndTiming(t *testing.T) {
 func TestSlowServiceDoesNotBlockOthersAtStart(t *testing.T) {
 	for how, want := range map[string]string{"hangs": "a", "unprobed": "a b unprobed"} {
 		t.Run(how, func(t *testing.T) {
-			clocktest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				faults, files, _, next := startAnnouncer(t)
 				faults.Store("10.0.0.1:2", how)
 				r := servicesOf("a a 1", "b b 2")
@@ -117,7 +117,7 @@ func TestSlowServiceDoesNotBlockOthersAtStart(t *testing.T) {
 }
 
 func TestNewServicesAreAnnouncedTogether(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		faults, files, _, next := startAnnouncer(t)
 		files <- servicesOf("a a 1")
 		next(time.Millisecond, "a")
@@ -130,7 +130,7 @@ func TestNewServicesAreAnnouncedTogether(t *testing.T) {
 }
 
 func TestRenamedServiceServesUntilReplacementIsUp(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		faults, files, _, next := startAnnouncer(t)
 		files <- servicesOf("old a 1")
 		next(time.Second, "old")

@@ -8,14 +8,14 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/testkit/clocktest"
 )
 
 func TestMemoryIsPublishedOnOnePercentChange(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const fails = -1
 		readings := []float64{fails, 0.5, 0.504, 0.508, 0.512, fails, 0.512, 0.2, fails, fails, fails, fails, 0.2}
 		ctx, stop := context.WithCancel(t.Context())

@@ -5,11 +5,11 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost/internal/config"
 	"roost/internal/core"
-	"roost/internal/testkit/clocktest"
 )
 
 func TestUpdateTakesEffectOnlyWhenCommitted(t *testing.T) {
@@ -88,7 +88,7 @@ func TestUnreachableAgentLosesItsAddressToAnotherService(t *testing.T) {
 }
 
 func TestServiceOutlivesItsLastAgent(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s, describe := serving(t)
 		ending := announcer("app1", "shop", true)
 		rejected := ending.Services[0]

@@ -14,10 +14,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost/internal/format/pki/pkitest"
-	"roost/internal/testkit/clocktest"
 )
 
 func serve(t *testing.T, h http.HandlerFunc) *Client {
@@ -114,7 +114,7 @@ func stalling(t *testing.T, body string) *Client {
 }
 
 func TestStalledResponseTimesOut(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		_, err := stalling(t, `["a`).Get(t.Context(), "/", time.Second, new([]string))
 		if took := time.Since(began); err == nil || !strings.Contains(err.Error(), "no complete response within") || took != time.Second {
@@ -124,7 +124,7 @@ func TestStalledResponseTimesOut(t *testing.T) {
 }
 
 func TestSilentStreamEndsAtItsLimit(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		var opened, events int
 		err := stalling(t, `{"a":1}`).Stream(t.Context(), "/", time.Second, func() { opened++ }, func(json.RawMessage) error { events++; return nil })

@@ -16,7 +16,7 @@ import (
 // derives the configuration for one node from it. An error identifies the unusable file.
 func NodeConfig(t *core.NodeTLS) (*tls.Config, error) {
 	conf := &tls.Config{ServerName: t.ServerName, MinVersion: t.MinVersion, InsecureSkipVerify: t.Insecure}
-	// These are all the groups of Go 1.26. Without a list, Go 1.26.12 sends a key share for P-384 instead of X25519, which
+	// These are the default groups of Go 1.27. Without a list, Go sends a key share for P-384 instead of X25519, which
 	// costs more CPU, and a round trip if the node lacks that curve.
 	conf.CurvePreferences = []tls.CurveID{tls.X25519MLKEM768, tls.SecP256r1MLKEM768, tls.SecP384r1MLKEM1024,
 		tls.X25519, tls.CurveP256, tls.CurveP384, tls.CurveP521}

@@ -6,9 +6,8 @@ import (
 	"os"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"roost/internal/testkit/clocktest"
 )
 
 // containerAddr is in a network of every machine.
@@ -32,7 +31,7 @@ func TestOnlyAContainerNeedsAConfirmedAddress(t *testing.T) {
 		{"outside", "203.0.113.1", false},
 	} {
 		for cause, query := range failures {
-			clocktest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r := start(t, answers(0, c.addr))
 				joinNetwork(t, r)
 				r.Lookup(t.Context(), c.host, 0)
@@ -56,7 +55,7 @@ func TestOnlyAContainerNeedsAConfirmedAddress(t *testing.T) {
 }
 
 func TestContainerIsRecognizedAfterJoiningItsNetwork(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := start(t, answers(0, containerAddr))
 		r.Lookup(t.Context(), "shop", 0)
 		joinNetwork(t, r)
@@ -80,7 +79,7 @@ func TestNextProcessConfirmsTheAddressOfAContainer(t *testing.T) {
 }
 
 func TestLostQueryIsRepeatedIfConnectionsWaitForIt(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var toLose atomic.Int32
 		r := start(t, func(ctx context.Context, host string, strict bool) ([]netip.Addr, error) {
 			if toLose.Add(-1) >= 0 {

@@ -16,7 +16,6 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/testkit/budgettest"
-	"roost/internal/testkit/clocktest"
 )
 
 type queryFunc = func(ctx context.Context, host string, strict bool) ([]netip.Addr, error)
@@ -104,7 +103,7 @@ func TestNameKeepsItsAddressesUntilTheResolverAnswers(t *testing.T) {
 		"other family":     {{answers(0, "10.0.0.1"), "[10.0.0.1]", 0, 0, false}},
 		"search domain":    {{failsInSearchDomain, "[::1] stale", 0, 0, true}},
 	} {
-		clocktest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r := start(t, answers(0, "::1"))
 			r.Lookup(t.Context(), "a.test", 0)
 			for i, s := range steps {
@@ -137,7 +136,7 @@ func TestNameKeepsItsAddressesUntilTheResolverAnswers(t *testing.T) {
 }
 
 func TestLeastRecentlyQueriedNameIsEvicted(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := start(t, answers(time.Millisecond, "::1"))
 		for i := range maxNames {
 			r.Lookup(t.Context(), "used", 0)
@@ -208,7 +207,7 @@ func TestDeadPortDoesNotCostANameItsAddresses(t *testing.T) {
 
 func TestAnswerServesForItsLifetime(t *testing.T) {
 	for _, delay := range []time.Duration{time.Millisecond, 200 * time.Millisecond} {
-		clocktest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r := start(t, answers(delay, "::1"))
 			r.Lookup(t.Context(), "a.test", 0)
 			began := time.Now()
@@ -224,7 +223,7 @@ func TestAnswerServesForItsLifetime(t *testing.T) {
 
 func TestMissingNameKeepsItsConnectionsUnlessItIsAContainer(t *testing.T) {
 	for addr, want := range map[string]uint32{"203.0.113.1": 0, containerAddr: 1} {
-		clocktest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r := start(t, answers(0, addr))
 			joinNetwork(t, r)
 			r.Lookup(t.Context(), "a.test", 0)
@@ -241,7 +240,7 @@ func TestMissingNameKeepsItsConnectionsUnlessItIsAContainer(t *testing.T) {
 }
 
 func TestMissingNameIsNotQueriedForEachConnection(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		queries := 0
 		r := start(t, func(ctx context.Context, host string, strict bool) ([]netip.Addr, error) {
 			queries++
@@ -261,7 +260,7 @@ func TestMissingNameIsNotQueriedForEachConnection(t *testing.T) {
 
 func TestUnresolvedReturnsTheLastAddressOnlyWhileTheResolverFails(t *testing.T) {
 	for _, isContainer := range []bool{false, true} {
-		clocktest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r := start(t, nil)
 			if isContainer {
 				joinNetwork(t, r)
@@ -302,7 +301,7 @@ func TestDialReportsARefusalOnlyIfNoAddressIsSilent(t *testing.T) {
 		"127.0.0.4 127.0.0.3": syscall.ECONNREFUSED,
 		"127.0.0.3 127.0.0.4": syscall.ENETUNREACH,
 	} {
-		clocktest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r := start(t, answers(0, strings.Fields(ips)...))
 			if _, err := r.Dial(t.Context(), d, "tcp", "a.test:80"); !errors.Is(err, want) {
 				t.Errorf("Dial of %s = %v, want %v", ips, err, want)
@@ -312,7 +311,7 @@ func TestDialReportsARefusalOnlyIfNoAddressIsSilent(t *testing.T) {
 }
 
 func TestGenerationFollowsMovesButNotRotation(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := start(t, nil)
 		expect := func(want uint32, query queryFunc) {
 			t.Helper()
@@ -338,7 +337,7 @@ func TestGenerationFollowsMovesButNotRotation(t *testing.T) {
 }
 
 func TestFamiliesAlternateAndAnOvertakenAddressComesLastForAWhile(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := start(t, answers(0, "::1", "::2", "::3", "::ffff:10.0.0.1"))
 		first, _ := r.Lookup(t.Context(), "a.test", 0)
 		r.NoteOvertaken("a.test", first[:1])
@@ -367,7 +366,7 @@ func testDialIsRepeatedAfter(t *testing.T, delay time.Duration, prepare func(*te
 	}
 	defer ln.Close()
 	_, port, _ := net.SplitHostPort(ln.Addr().String())
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := start(t, answers(0, "127.0.0.1"))
 		prepare(t, r)
 		errNewAddress := errors.New("the new address was dialed")

@@ -4,15 +4,14 @@ import (
 	"context"
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"roost/internal/testkit/clocktest"
 )
 
 // runs returns the times, in seconds, at which a task with an interval of 1 s runs during 41 s. The
 // process is noted as active at each of the given times.
 func runs(t *testing.T, newActivity func() *Activity, notes ...time.Duration) (at []float64) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
 		a := newActivity()
 		for _, d := range notes {
@@ -46,7 +45,7 @@ func TestNilActivityIsNeverIdle(t *testing.T) {
 }
 
 func TestBusyOrWokenTimerKeepsItsInterval(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		start := time.Now()
 		a := New()
 		timer := a.NewTimer(time.Second)
@@ -72,7 +71,7 @@ func TestOnlyHeavyTrafficKeepsTheInterval(t *testing.T) {
 		prompt bool
 		want   int
 	}{{2, false, 4}, {lightEvents, false, 4}, {lightEvents + 1, false, 20}, {2, true, 20}} {
-		clocktest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			a := New()
 			for second := range 30 {
 				time.AfterFunc(time.Duration(second)*time.Second+time.Millisecond, func() { a.NoteTraffic(c.events) })

@@ -16,7 +16,6 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/plan/loads"
-	"roost/internal/testkit/clocktest"
 )
 
 // twoNodes returns a configuration with the nodes a and b, and the given digest.
@@ -84,7 +83,7 @@ func (r *rig) end(t *testing.T) {
 }
 
 func TestConfigureReturnsAfterTheSnapshotWasPublished(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(newOrigin(1))
 		if st := r.Status(); st.Version != "1.2.3" || st.Pools == nil || len(st.Pools) != 0 {
 			t.Errorf("status before the first configuration: %+v; want version 1.2.3 and an empty, non-nil Pools", st)
@@ -112,7 +111,7 @@ func TestConfigureReturnsAfterTheSnapshotWasPublished(t *testing.T) {
 }
 
 func TestEditsAndListingsApplyBeforeTheCallReturns(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(newOrigin(1))
 		r.run(t.Context())
 		c := core.Node{ID: "c", Addr: "10.0.0.3:80", Weight: core.WeightOne}
@@ -149,7 +148,7 @@ func TestEditsAndListingsApplyBeforeTheCallReturns(t *testing.T) {
 }
 
 func TestListenersUpdateBeforeSnapshotAndTablesSaveAfter(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		cfg := twoNodes(1)
 		cfg.Listeners = []core.Listener{{Name: "web", Address: ":8080"}}
 		edits := &core.Edits{Rev: 1, Pools: map[core.PoolID]core.PoolEdits{"fn": {Weights: map[core.NodeID]uint32{"a": 5}}}}
@@ -180,7 +179,7 @@ func TestListenersUpdateBeforeSnapshotAndTablesSaveAfter(t *testing.T) {
 }
 
 func TestStatusReturnsACopy(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(newOrigin(1))
 		r.run(t.Context())
 		cfg := twoNodes(1)
@@ -200,7 +199,7 @@ func TestStatusReturnsACopy(t *testing.T) {
 }
 
 func TestInvalidConfigurationIsRejectedAndOldOneKept(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(newOrigin(1))
 		r.run(t.Context())
 		if err := r.Configure(t.Context(), twoNodes(1)); err != nil {
@@ -221,7 +220,7 @@ func TestInvalidConfigurationIsRejectedAndOldOneKept(t *testing.T) {
 }
 
 func TestRequestFailuresChangeHealthWithinATick(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(newOrigin(1))
 		r.run(t.Context())
 		if err := r.Configure(t.Context(), twoNodes(1)); err != nil {
@@ -247,7 +246,7 @@ func TestRequestFailuresChangeHealthWithinATick(t *testing.T) {
 }
 
 func TestNothingIsPublishedWhileNothingChanges(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(newOrigin(1))
 		r.run(t.Context())
 		if err := r.Configure(t.Context(), twoNodes(1)); err != nil {
@@ -268,7 +267,7 @@ func TestNothingIsPublishedWhileNothingChanges(t *testing.T) {
 }
 
 func TestProbedWaitsForABusyLoop(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(newOrigin(1)) // not running yet, so the inbox fills up
 		sent := make(chan struct{}, 1)
 		send := func() {
@@ -290,7 +289,7 @@ func TestProbedWaitsForABusyLoop(t *testing.T) {
 }
 
 func TestConfigureEndsWithItsContextAndWithTheLoop(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := newRig(newOrigin(1))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()

@@ -10,7 +10,6 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/machine/idle"
-	"roost/internal/testkit/clocktest"
 )
 
 // idleRig runs a loop that can stop ticking, and waits until it has.
@@ -43,7 +42,7 @@ func (r *rig) probeFirstNode(ok bool) {
 }
 
 func TestPassingHealthChecksDoNotKeepTheLoopTicking(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, _, ticks := idleRig(t)
 		for second := range 120 {
 			if second == 60 {
@@ -72,7 +71,7 @@ func TestIdleLoopReactsToFailuresWithinATick(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			clocktest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				r, activity, _ := idleRig(t)
 				fail(r, activity)
 				pass(tickEvery)
@@ -149,7 +148,7 @@ func TestBalancerTicksOnlyWhileItHasWork(t *testing.T) {
 }
 
 func TestIdleLoopWakesForASlowStart(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r, _, _ := idleRig(t)
 		cfg := twoNodes(2)
 		cfg.Pools[0].Health.SlowStart = time.Second

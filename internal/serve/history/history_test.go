@@ -13,7 +13,6 @@ import (
 	"time"
 
 	"roost/internal/plan/tables/moves"
-	"roost/internal/testkit/clocktest"
 )
 
 func TestSaveFollowsTheCurrentHistories(t *testing.T) {
@@ -47,7 +46,7 @@ func TestSaveFollowsTheCurrentHistories(t *testing.T) {
 }
 
 func TestRunSavesUntilTheProcessIsReplaced(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		replaced := make(chan struct{})
 		f := New(Options{State: t.TempDir(), Replaced: replaced,
 			Current: func(context.Context) ([]moves.History, error) { return []moves.History{{Pool: "fleet"}}, nil }})

@@ -10,7 +10,6 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/store"
-	"roost/internal/testkit/clocktest"
 )
 
 // replyDelay is how long a lateReplies store holds back a result.
@@ -34,7 +33,7 @@ func (s lateReplies) Peek(ctx context.Context) (store.Peek, error) {
 func TestLateSuccessDoesNotClearANewerFault(t *testing.T) {
 	for name, shared := range map[string]bool{"write to a local store": false, "poll of a shared store": true} {
 		t.Run(name, func(t *testing.T) {
-			clocktest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				db := lateReplies{&faulty{Store: store.NewMemory(), shared: shared}}
 				o := options()
 				o.MayLead = func() bool { return false }

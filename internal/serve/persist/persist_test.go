@@ -18,7 +18,6 @@ import (
 	"roost/internal/plan/tables/tablecache"
 	"roost/internal/store"
 	"roost/internal/store/mirror"
-	"roost/internal/testkit/clocktest"
 )
 
 // faulty is a store whose writes fail with an injected error.
@@ -186,7 +185,7 @@ func TestTablesAreStoredAsynchronouslyAndCoalesced(t *testing.T) {
 }
 
 func TestHungStoreIsAFaultAndRetriesAreRateLimited(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := newSlow()
 		l := local(s)
 		end := run(t, l)
@@ -220,7 +219,7 @@ func TestHungStoreIsAFaultAndRetriesAreRateLimited(t *testing.T) {
 }
 
 func TestPendingTablesAreStoredOnceDiskHasSpace(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := &faulty{Store: store.NewMemory()}
 		l := local(s)
 		end := run(t, l)
@@ -276,7 +275,7 @@ func TestLeaderDetectsStoreRollback(t *testing.T) {
 }
 
 func TestFailedWriteIsAFaultUntilItsTablesAreStored(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := &faulty{Store: store.NewMemory(), shared: true}
 		s, events := leader(t, f)
 		defer run(t, s)()
@@ -361,7 +360,7 @@ func TestProposalIsNotReplacedByOlderManifest(t *testing.T) {
 }
 
 func TestProposalOfLostLeaseDoesNotBlock(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s, _ := leader(t, &faulty{Store: store.NewMemory(), shared: true})
 		s.Propose(&core.Manifest{}, nil)
 		settled := make(chan struct{})

@@ -11,10 +11,10 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost/internal/testkit/budgettest"
-	"roost/internal/testkit/clocktest"
 	"roost/internal/testkit/waittest"
 
 	"golang.org/x/sys/unix"
@@ -154,7 +154,7 @@ func TestProcessForkedDuringFreezeIsFrozen(t *testing.T) {
 
 // After one timeout, a service is not frozen again until it restarts.
 func TestFreezeTimesOutForAStuckProgramButNotForSlowChecks(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		checks := 0
 		err := pollUntil(freezeTime, func() bool {
 			time.Sleep(freezeTime)

@@ -4,9 +4,8 @@ import (
 	"context"
 	"net/http"
 	"testing"
+	"testing/synctest"
 	"time"
-
-	"roost/internal/testkit/clocktest"
 )
 
 func TestCallRetriesDuringElection(t *testing.T) {
@@ -22,7 +21,7 @@ func TestCallRetriesDuringElection(t *testing.T) {
 		{"no majority", false, time.Hour, false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			clocktest.Run(t, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
 				begin := time.Now()
 				member := -1
 				err := new(database).call(t.Context(), "save", func(ctx context.Context) error {

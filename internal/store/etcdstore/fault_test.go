@@ -11,13 +11,13 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
 	"roost/internal/store"
 	"roost/internal/store/etcdtest"
-	"roost/internal/testkit/clocktest"
 	"roost/internal/testkit/waittest"
 )
 
@@ -98,7 +98,7 @@ func TestCallsTimeOutWhileEtcdHangs(t *testing.T) {
 }
 
 func TestCallReturnsAtTheCallersDeadline(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		const deadline = firstTimeout / 10
 		ctx, cancel := context.WithTimeout(t.Context(), deadline)
 		defer cancel()

@@ -8,11 +8,11 @@ import (
 	"slices"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost/internal/core"
 	"roost/internal/store"
-	"roost/internal/testkit/clocktest"
 )
 
 // flaky is a store that injects failures and counts its calls.
@@ -129,7 +129,7 @@ func (f *flaky) calls() (reads, writes int) {
 }
 
 func TestFollowerTakesOverFromLostLeader(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := store.NewMemory()
 		a := watch(t, s, 1)
 		time.Sleep(500 * time.Millisecond)
@@ -175,7 +175,7 @@ func TestFollowerTakesOverFromLostLeader(t *testing.T) {
 }
 
 func TestUnreachableStoreIsNotPolledFaster(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a := watch(t, store.NewMemory(), 1)
 		time.Sleep(1500 * time.Millisecond)
 		a.set(true, false)
@@ -200,7 +200,7 @@ func TestUnreachableStoreIsNotPolledFaster(t *testing.T) {
 }
 
 func TestReadOnlyStoreIsReportedOnce(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		a := watch(t, store.NewMemory(), 1)
 		time.Sleep(1500 * time.Millisecond)
 		set := func(readOnly bool) {
@@ -223,7 +223,7 @@ func TestReadOnlyStoreIsReportedOnce(t *testing.T) {
 
 func TestLeaseSurvivesOneFailedRenewal(t *testing.T) {
 	for failingWrite := 2; failingWrite < 6; failingWrite++ {
-		clocktest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			a := watch(t, slow{store.NewMemory()}, 1)
 			a.flaky.mu.Lock()
 			a.failingWrite = failingWrite
@@ -246,7 +246,7 @@ func (s slow) AcquireLease(ctx context.Context, b store.LeaseRequest) (store.Lea
 }
 
 func TestLeaderStepsDownInTimeWhenReadsFail(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := store.NewMemory()
 		a := watch(t, s, 1)
 		time.Sleep(500 * time.Millisecond)
@@ -268,7 +268,7 @@ func TestLeaderStepsDownInTimeWhenReadsFail(t *testing.T) {
 }
 
 func TestIneligibleLeaderReleasesLeaseAtOnce(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		s := store.NewMemory()
 		a := watch(t, s, 1)
 		time.Sleep(500 * time.Millisecond)

@@ -5,9 +5,9 @@ import (
 	"runtime"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
-	"roost/internal/testkit/clocktest"
 	"roost/internal/testkit/waittest"
 )
 
@@ -35,7 +35,7 @@ func TestDeadlineCountsFromTheLastProgress(t *testing.T) {
 		{"endless progress", func(s int) string { return fmt.Sprint(s) }, true, 3 * time.Minute},
 		{"slow success", func(s int) string { return "abc"[s/50:] }, false, 150 * time.Second},
 	} {
-		clocktest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			r := &recorder{TB: t}
 			began := time.Now()
 			var wg sync.WaitGroup
@@ -50,7 +50,7 @@ func TestDeadlineCountsFromTheLastProgress(t *testing.T) {
 
 // outcome runs a wait with a fake clock, and returns whether and when it failed or returned.
 func outcome(t *testing.T, wait func(waittest.TB)) (text string) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		r := &recorder{TB: t}
 		began := time.Now()
 		var wg sync.WaitGroup

@@ -18,7 +18,6 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/testkit/clocktest"
 )
 
 // world is a fake network in virtual time. It answers probes over pipes, and records them.
@@ -104,7 +103,7 @@ func (w *world) probes(addr string, since time.Time) (at []time.Duration) {
 
 // withProber runs f with a running Prober in virtual time, and then stops the Prober and waits for it.
 func withProber(t *testing.T, f func(t *testing.T, w *world, p *Prober)) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld()
 		p := New(Options{Report: w.report})
 		p.dial = w.dial
@@ -387,7 +386,7 @@ func TestATargetWithoutAnIntervalIsNotProbedInALoop(t *testing.T) {
 }
 
 func TestTargetsMayBeSetBeforeRun(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		w := newWorld()
 		p := New(Options{Report: w.report})
 		p.dial = w.dial

@@ -10,11 +10,11 @@ import (
 	"os"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost/internal/core"
 	"roost/internal/format/pki/pkitest"
-	"roost/internal/testkit/clocktest"
 )
 
 func TestNetworkTimeoutCountsAsNoAnswer(t *testing.T) {
@@ -57,7 +57,7 @@ func TestTimeoutNamesTheStepThatHangs(t *testing.T) {
 		{"TLS", core.HealthSettings{Kind: core.HealthTCP, TLS: secure}, hangs, "TLS handshake"},
 		{"HTTPS", core.HealthSettings{Kind: core.HealthHTTP, TLS: secure}, hangs, "TLS handshake"},
 	} {
-		clocktest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			const timeout = 50 * time.Millisecond
 			tg := httpTarget("127.0.0.1:1")
 			tg.Settings = c.settings

@@ -18,7 +18,6 @@ import (
 	"golang.org/x/crypto/bcrypt"
 
 	"roost/internal/core"
-	"roost/internal/testkit/clocktest"
 )
 
 // hashTime is how long a hash takes on the fake clock.
@@ -36,7 +35,7 @@ type fixture struct {
 }
 
 func withFixture(t *testing.T, test func(*testing.T, *fixture)) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		f := &fixture{Checker: New(Options{Log: slog.New(slog.DiscardHandler), Workers: 1}), t: t, file: filepath.Join(t.TempDir(), "users")}
 		f.cpuTime = func() time.Duration { return time.Duration(time.Now().UnixNano()) }
 		f.compare = func(hash, password []byte) error {

@@ -7,13 +7,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"roost/internal/testkit/clocktest"
 	"roost/internal/traffic/compress"
 	"roost/internal/traffic/engine/buffer"
 )
 
 func TestIdleWorkerReleasesItsEncoder(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		freed := make(chan int, 1)
 		ctx, stop := context.WithCancel(t.Context())
 		var running sync.WaitGroup
@@ -36,7 +35,7 @@ func newJob(coding compress.Coding, n int) (job *Job, done chan struct{}) {
 
 func TestLoopsBorrowTheEncoderOfAnIdleWorker(t *testing.T) {
 	for coding, limit := range map[compress.Coding]int{compress.Gzip: shortGzip, compress.Zstd: shortZstd} {
-		clocktest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			freed := make(chan int, 1)
 			ctx, stop := context.WithCancel(t.Context())
 			var running sync.WaitGroup

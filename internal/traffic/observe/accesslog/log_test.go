@@ -17,10 +17,10 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost/internal/testkit/budgettest"
-	"roost/internal/testkit/clocktest"
 	"roost/internal/testkit/waittest"
 )
 
@@ -203,7 +203,7 @@ func (s stuck) Write(p []byte) (int, error) {
 
 func TestBlockedLogDoesNotPreventShutdown(t *testing.T) {
 	for _, busy := range []bool{false, true} { // whether Run is already blocked in a write when it is canceled
-		clocktest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			l := openLog(t, "stdout", make(journal, 1000))
 			out := make(stuck)
 			l.out = out

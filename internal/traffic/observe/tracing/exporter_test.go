@@ -10,11 +10,11 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"roost/internal/core"
 	"roost/internal/testkit/budgettest"
-	"roost/internal/testkit/clocktest"
 )
 
 type collector func(*http.Request) (*http.Response, error)
@@ -60,7 +60,7 @@ func runFor(e *Exporter, d time.Duration) time.Duration {
 }
 
 func TestSpansOmitKeyPathHostAndClient(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var sent []byte
 		e := exporter(func(r *http.Request) (*http.Response, error) {
 			sent, _ = io.ReadAll(r.Body)
@@ -92,7 +92,7 @@ func TestEachSpanIsSentOrCounted(t *testing.T) {
 		{"a refusal", []int{400}, "", Counts{Failed: 10}},
 		{"no collector", []int{0, 0, 0}, "", Counts{Failed: 10}},
 	} {
-		clocktest.Run(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			var log bytes.Buffer
 			var posts []time.Time
 			e := exporter(func(*http.Request) (*http.Response, error) {
@@ -118,7 +118,7 @@ func TestEachSpanIsSentOrCounted(t *testing.T) {
 }
 
 func TestHungCollectorBlocksNeitherRequestsNorShutdown(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		var e *Exporter
 		e = exporter(func(r *http.Request) (*http.Response, error) {
 			if e.Counts() == (Counts{}) {
@@ -138,7 +138,7 @@ func TestHungCollectorBlocksNeitherRequestsNorShutdown(t *testing.T) {
 }
 
 func TestQueuedSpansAreFlushedOnShutdown(t *testing.T) {
-	clocktest.Run(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		e := exporter(func(*http.Request) (*http.Response, error) { return respond(200, "") }, io.Discard)
 		add(e, 3)
 		if runFor(e, time.Millisecond); e.Counts().Sent != 6 {
