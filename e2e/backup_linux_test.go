@@ -30,7 +30,7 @@ routes:
   - { key: path, pool: tenants }
 pools:
   sessions: { nodes: [ %[5]s ], keeps: sessions, new_keys: by_load }
-  tenants: { nodes: [ %[5]s ], keeps: rooms, moves: { when: idle, remember: 8760h } }
+  tenants: { nodes: [ %[5]s ], keeps: rooms, moves: { when: idle, remember: 12h } }
 admin: { listen: %[6]q }
 `
 

@@ -43,7 +43,7 @@ pools:
   calm: { nodes: [ n2=$n2, n3=$n3 ], $common, keeps: rooms }
   agents: { nodes: [], $common, keeps: rooms }
   sessions: { nodes: [ n2=$n2, n3=$n3, n4=$n4 ], $common, keeps: sessions, new_keys: by_table }
-  tenants: { nodes: [ n2=$n2, n3=$n3, n4=$n4 ], $common, keeps: rooms, moves: { when: idle, remember: 8760h, grace: $grace } }
+  tenants: { nodes: [ n2=$n2, n3=$n3, n4=$n4 ], $common, keeps: rooms, moves: { when: idle, remember: 12h, grace: $grace } }
 gossip: { listen: "$ip:7946", member: $member, key: "$gossipKey", join: [ $join ] }
 store: "$store"
 `

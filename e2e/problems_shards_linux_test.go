@@ -1,7 +1,6 @@
 package e2e
 
 import (
-	"fmt"
 	"strings"
 	"testing"
 
@@ -24,13 +23,50 @@ pools: { tenants: { keeps: data, shards: [ a, b, c, d ] } }
 	return b
 }
 
-// startShardsWithoutAPeer starts two of three new balancers, with different shards.
-func startShardsWithoutAPeer(t *testing.T) *balancer {
-	ms := newMembers(t, "sqlite", nodeList(echoes(t, 2)...))[:2]
+// withPool returns members whose pool has the given settings, and a key.
+func withPool(t *testing.T, settings ...string) []*member {
+	ms := newMembers(t, "sqlite", nodeList(echoes(t, 2)...))[:len(settings)]
 	for i, m := range ms {
-		m.config = strings.Replace(memberConfig, "health: { probe: /healthz }", fmt.Sprintf("keeps: data\n    shards: n%d", i+1), 1)
+		m.setPool(settings[i])
 		m.more = `routes: [ { key: "path[0]" } ]`
 	}
+	return ms
+}
+
+func (m *member) setPool(settings string) {
+	m.config = strings.Replace(memberConfig, "health: { probe: /healthz }", strings.ReplaceAll(settings, "; ", "\n    "), 1)
+}
+
+func startWithOtherShards(t *testing.T) *balancer {
+	ms := withPool(t, "keeps: data; shards: n1", "keeps: data; shards: n2")
 	boot(t, ms...)
 	return ms[0].balancer
+}
+
+func startWithOtherAddresses(t *testing.T) *balancer {
+	ms := withPool(t, "keeps: data; shards: n1", "keeps: data; shards: n1")
+	ms[1].nodes = nodeList(echoes(t, 1)...)
+	boot(t, ms...)
+	return ms[0].balancer
+}
+
+func restartWithOtherShards(t *testing.T) *balancer {
+	m := withPool(t, "keeps: data; shards: n1")[0]
+	m.gossip = ""
+	boot(t, m)
+	m.kill()
+	m.setPool("keeps: data; shards: n2")
+	boot(t, m)
+	return m.balancer
+}
+
+func freezeWithAPinByCommand(t *testing.T) *balancer {
+	m := withPool(t, "keeps: rooms")[0]
+	m.gossip = ""
+	boot(t, m)
+	m.must(t, "keys", "pin", "acme", "n2")
+	m.setPool("keeps: rooms; moves: { when: idle, remember: 8760h }")
+	m.write(t)
+	m.must(t, "reload")
+	return m.balancer
 }

@@ -26,7 +26,7 @@ func restartedPools() map[string]string {
 		"sessions":      "keeps: sessions",
 		"conversations": "keeps: conversations",
 		"rooms":         "keeps: rooms, hold_for: 100ms",
-		"tenants":       "keeps: rooms, hold_for: 100ms, moves: { when: idle, remember: 8760h, grace: 1h }",
+		"tenants":       "keeps: data, hold_for: 100ms, shards: [ SHARDS ]",
 	}
 }
 
@@ -35,6 +35,8 @@ func restartedPools() map[string]string {
 type stableSource struct {
 	*nodeRegistry
 	config string // further settings of the balancer
+	// name returns the name or the label of the ith node.
+	name func(i int) string
 	// set puts a node into the state of a pod, or into the closest one that the source has.
 	set func(ip, state string)
 }
@@ -43,10 +45,15 @@ func TestNodeKeepsItsKeysThroughARestartWhateverItsSource(t *testing.T) {
 	t.Parallel()
 	var all sync.WaitGroup // the subtests mostly wait
 	for name, open := range map[string]func(*testing.T) stableSource{
-		"file":       stableFile,
-		"agent":      stableAgents,
-		"srv":        func(t *testing.T) stableSource { return stableList(newDnsmasq(t, "srv:_http._tcp.api.test")) },
-		"docker":     func(t *testing.T) stableSource { return stableList(newPodmanRegistry(t)) },
+		"file":  stableFile,
+		"agent": stableAgents,
+		"srv": func(t *testing.T) stableSource {
+			r := newDnsmasq(t, "srv:_http._tcp.api.test")
+			return stableList(r, func(i int) string { return "n" + r.nodes[i] + ".test" })
+		},
+		"docker": func(t *testing.T) stableSource {
+			return stableList(newPodmanRegistry(t), func(i int) string { return "abc"[i : i+1] })
+		},
 		"consul":     stableConsul,
 		"kubernetes": stableStatefulSet,
 	} {
@@ -61,6 +68,7 @@ func playRestarts(t *testing.T, s stableSource) {
 		routes += fmt.Sprintf("  - { match: { path: /%s/* }, key: path, pool: %[1]s }\n", name)
 		pools += fmt.Sprintf("  %s: { nodes: [ %s ], health: { interval: 1s, rise: 1, eject: 1s, slow_start: 0s }, %s }\n", name, s.source, settings)
 	}
+	pools = strings.Replace(pools, "SHARDS", fmt.Sprintf("%q, %q, %q", s.name(0), s.name(1), s.name(2)), 1)
 	b := serveOnHost(t, s.host, roostBinary(t), "127.0.0.1:9000", "routes:\n"+routes+"pools:\n"+pools+s.config, s.env...)
 	nodes := s.nodes[:3]
 	for _, ip := range nodes {
@@ -88,13 +96,8 @@ func playRestarts(t *testing.T, s stableSource) {
 			homes[pool] = append(homes[pool], nodeOf(pool, key))
 		}
 	}
-	waittest.For(t, "the tenants are counted", func() bool {
-		s := b.status(t)
-		tenants := s.Pools[slices.IndexFunc(s.Pools, func(p core.PoolStatus) bool { return p.ID == "tenants" })]
-		return !slices.ContainsFunc(tenants.Moves.Nodes, func(n core.NodeLoad) bool { return n.Groups == 0 })
-	})
 
-	const adviceForTenants = "roost nodes down --pool tenants"
+	const refusedTenants = "(error: shard_"
 	play := func(ip string, states ...string) {
 		for _, state := range states {
 			s.set(ip, state)
@@ -102,7 +105,7 @@ func playRestarts(t *testing.T, s stableSource) {
 			if state == podTerminating {
 				continue
 			}
-			b.awaitInStatus(t, adviceForTenants)
+			b.awaitInStatus(t, refusedTenants)
 			if got := nodeOf("tenants", slices.Index(homes["tenants"], ip)); got != "" {
 				t.Errorf("while %s is %s, its tenant reached %s; want an error", ip, state, got)
 			}
@@ -110,10 +113,10 @@ func playRestarts(t *testing.T, s stableSource) {
 		<-time.After(2 * time.Second) // the length of the failure, in which the planner takes several steps
 		s.set(ip, podReady)
 		awaitServing(t, b, 3)
-		// The warning ends with the planner's next step. Until then, it would pass for that of the next failure.
+		// Otherwise the problem would pass for that of the next failure.
 		waittest.Until(t, func() string {
-			if out, _, _ := b.roost(t, "status"); strings.Contains(out, adviceForTenants) {
-				return fmt.Sprintf("after the return of %s, roost status still has %q:\n%s", ip, adviceForTenants, out)
+			if out, _, _ := b.roost(t, "status"); strings.Contains(out, refusedTenants) {
+				return fmt.Sprintf("after the return of %s, roost status still has %q:\n%s", ip, refusedTenants, out)
 			}
 			return ""
 		})
@@ -158,7 +161,7 @@ func stableFile(t *testing.T) stableSource {
 		servers[ip] = newServer(listedNode(ip))
 		serveWith(t, node.listen(t, 81), servers[ip])
 	}
-	return stableSource{nodeRegistry: r, set: func(ip, state string) {
+	return stableSource{nodeRegistry: r, name: func(i int) string { return r.nodes[i] + ":81" }, set: func(ip, state string) {
 		if state == podReady {
 			start(ip)
 		} else {
@@ -188,23 +191,23 @@ func stableAgents(t *testing.T) stableSource {
 				"--member", pool+"-"+ip, "--gossip", fmt.Sprintf("%s:%d", ip, 7950+i), "--join", "10.78.0.1:7946", "--gossip-key", key)))
 		}
 	}
-	return stableSource{r, fmt.Sprintf("gossip: { listen: '10.78.0.1:7946', key: %q }", key), set}
+	return stableSource{r, fmt.Sprintf("gossip: { listen: '10.78.0.1:7946', key: %q }", key), func(i int) string { return "n" + r.nodes[i] }, set}
 }
 
 // stableList lists only the nodes that are ready.
-func stableList(r *nodeRegistry) stableSource {
+func stableList(r *nodeRegistry, name func(int) string) stableSource {
 	r.source = strconv.Quote(r.source)
 	r.start()
 	r.list(r.nodes[:3])
-	return stableSource{nodeRegistry: r, set: func(ip, state string) {
+	return stableSource{nodeRegistry: r, name: name, set: func(ip, state string) {
 		r.list(slices.DeleteFunc(slices.Clone(r.nodes[:3]), func(n string) bool { return n == ip && state != podReady }))
 	}}
 }
 
-// stableConsul keeps a node registered through its restart, because Consul's nodes have only addresses.
+// stableConsul keeps a node registered through its restart, and names it by the ID of its service.
 func stableConsul(t *testing.T) stableSource {
-	list := stableList(newConsul(t))
-	return stableSource{nodeRegistry: list.nodeRegistry, set: func(ip, state string) {
+	list := stableList(newConsul(t), nil)
+	return stableSource{nodeRegistry: list.nodeRegistry, name: func(i int) string { return list.nodes[i] }, set: func(ip, state string) {
 		status := "critical"
 		if state == podReady {
 			status = "passing"
@@ -221,7 +224,7 @@ func stableStatefulSet(t *testing.T) stableSource {
 	r.start()
 	r.call(t, "GET", "/api/v1/namespaces/default", "")
 	d := newDeployment(r, "api", 0)
-	return stableSource{nodeRegistry: r, set: func(ip, state string) {
+	return stableSource{nodeRegistry: r, name: func(i int) string { return fmt.Sprint("api-", i) }, set: func(ip, state string) {
 		d.pods = slices.DeleteFunc(d.pods, func(p *testPod) bool { return p.ip == ip })
 		if state != podGone {
 			d.pods = append(d.pods, &testPod{name: fmt.Sprint("api-", slices.Index(r.nodes, ip)), ip: ip, conditions: state})

@@ -138,13 +138,18 @@ func checkRooms(t *testing.T, f *fixture) {
 	wantSameNodes(t, m, f.visits(t))
 }
 
-// storedGroups keeps sleeping tenants on their nodes. Only the table and the file groups record where their data lies.
+// storedGroups keeps sleeping tenants on their nodes. Only the table records where their data lies, so this version freezes it.
 const storedGroups = `
+routes: [ { key: path, pool: tenants } ]
 pools:
   tenants: { nodes: [ NODES ], health: { probe: none }, keeps: rooms, moves: { when: idle, remember: 8760h } }`
 
 func fillGroups(t *testing.T, f *fixture) {
-	m := newStoredMember(t, storedGroups)
+	config := storedGroups
+	if f.since("0.11.0") { // which freezes such a pool, but does not begin one
+		config = strings.Replace(config, "8760h", "12h", 1)
+	}
+	m := newStoredMember(t, config)
 	boot(t, m)
 	visits := visitPaths(t, m, "/tenants/early-", storedKeyCount/2)
 	addStoredNode(t, m, "tenants", 4)
@@ -154,13 +159,19 @@ func fillGroups(t *testing.T, f *fixture) {
 	f.writeJSON(t, "visits.json", visits)
 }
 
-// checkGroups adds a node before any tenant returns, so the stored groups alone keep the tenants from moving to it.
+// checkGroups adds a node before any tenant returns. Either the frozen table or the stored groups must keep the tenants from moving to it.
 func checkGroups(t *testing.T, f *fixture) {
-	m := newStoredMember(t, storedGroups)
-	f.restoreState(t, m.state)
-	boot(t, m)
-	addStoredNode(t, m, "tenants", 5)
-	wantSameNodes(t, m, f.visits(t))
+	for _, remember := range []string{"8760h", "12h"} {
+		m := newStoredMember(t, strings.Replace(storedGroups, "8760h", remember, 1))
+		f.restoreState(t, m.state)
+		boot(t, m)
+		if remember == "8760h" {
+			m.must(t, "nodes", "add", storedNode(5))
+		} else {
+			addStoredNode(t, m, "tenants", 5)
+		}
+		wantSameNodes(t, m, f.visits(t))
+	}
 }
 
 const storedData = `
@@ -171,11 +182,13 @@ pools:
 // fillData pins some tenants to a node that is no shard.
 func fillData(t *testing.T, f *fixture) {
 	const pinned = 3
-	m := newStoredMember(t, storedData)
+	m := newStoredMember(t, storedDataOf(f))
 	boot(t, m)
-	m.must(t, "nodes", "add", storedNode(4))
-	for k := range pinned {
-		m.must(t, "keys", "pin", fmt.Sprint("tenant", k), "n4")
+	if !f.since("0.11.0") {
+		m.must(t, "nodes", "add", storedNode(4))
+		for k := range pinned {
+			m.must(t, "keys", "pin", fmt.Sprint("tenant", k), "n4")
+		}
 	}
 	visits := visitPaths(t, m, "/tenant", storedKeyCount)
 	if last := visits[pinned-1]; last.Node != "n4" {
@@ -186,9 +199,25 @@ func fillData(t *testing.T, f *fixture) {
 	f.writeJSON(t, "visits.json", visits)
 }
 
+// storedDataOf returns storedData for the release of f. Only 0.10.0 has its pins by command.
+func storedDataOf(f *fixture) string {
+	if !f.since("0.11.0") {
+		return storedData
+	}
+	return strings.Replace(storedData, "NODES ],", fmt.Sprintf("NODES, %q ], pins: { tenant0: { nodes: n4 }, tenant1: { nodes: n4 }, tenant2: { nodes: n4 } },", storedNode(4)), 1)
+}
+
 func checkData(t *testing.T, f *fixture) {
-	m := newStoredMember(t, storedData)
+	m := newStoredMember(t, storedDataOf(f))
 	f.restoreState(t, m.state)
 	boot(t, m)
 	wantSameNodes(t, m, f.visits(t))
+	if !f.since("0.11.0") {
+		m.awaitInStatus(t, "tenant2: { nodes: [ n4 ] }")
+	}
+
+	m = newStoredMember(t, strings.Replace(storedDataOf(f), "n1, n2, n3 ]", "n1, n2 ]", 1))
+	f.restoreState(t, m.state)
+	boot(t, m)
+	m.awaitInStatus(t, "layout_changed")
 }

@@ -54,9 +54,9 @@ func dataRecipe(t *testing.T) string {
 	return "gossip: %[3]s\nstore: %[4]q\nadmin: { listen: %[5]q }\n%[6]s\n" + recipe
 }
 
-// roomsRecipe is like dataRecipe, for a pool of rooms that remembers its tenants.
+// roomsRecipe is like dataRecipe, for a pool of rooms. The first table of a frozen pool must come from such a file.
 func roomsRecipe(t *testing.T) string {
-	return strings.NewReplacer("keeps: data", "keeps: rooms", "shards: [ a, b, c ]", "moves: { when: idle, remember: 8760h, grace: 1h }").Replace(dataRecipe(t))
+	return strings.NewReplacer("keeps: data", "keeps: rooms", "shards: [ a, b, c ]", "moves: { when: idle, remember: 1h, grace: 1h }").Replace(dataRecipe(t))
 }
 
 func newTenantSite(t *testing.T, balancers int, recipe string) *tenantSite {
@@ -77,6 +77,15 @@ func newTenantSite(t *testing.T, balancers int, recipe string) *tenantSite {
 	}
 	s.boot(t)
 	return s
+}
+
+// freeze makes the balancers remember their rooms for a year, one after the other.
+func (s *tenantSite) freeze(t *testing.T) {
+	for _, m := range s.balancers {
+		m.config = strings.Replace(m.config, "remember: 1h", "remember: 8760h", 1)
+		m.write(t)
+		m.must(t, "reload")
+	}
 }
 
 func (s *tenantSite) boot(t *testing.T) {
@@ -147,13 +156,14 @@ func (s *tenantSite) restart(t *testing.T) {
 	s.boot(t)
 }
 
-func TestTenantsInRoomsKeepTheirRegistry(t *testing.T) {
+func TestTenantsOfAFrozenPoolKeepTheirRegistry(t *testing.T) {
 	t.Parallel()
 	for _, balancers := range []int{1, 3} {
 		t.Run(fmt.Sprint(balancers, " balancers"), func(t *testing.T) {
 			t.Parallel()
 			s := newTenantSite(t, balancers, roomsRecipe(t))
 			s.writeAndCheck(t, "at first", 20)
+			s.freeze(t)
 
 			failed := s.registries[0]
 			failed.kill()
@@ -175,8 +185,8 @@ func TestTenantsInRoomsKeepTheirRegistry(t *testing.T) {
 			added := s.registries[3]
 			s.balancers[0].must(t, "nodes", "add", added.name+"="+added.addr, "--wait")
 			s.writeAndCheck(t, "after a join", 50)
-			if len(added.tenants()) == 0 {
-				t.Error("the new registry got none of 30 new tenants")
+			if got := added.tenants(); len(got) > 0 {
+				t.Errorf("the new registry has got the tenants %v, want none", got)
 			}
 			s.upgrade(t)
 			s.writeAndCheck(t, "after an upgrade", 50)
@@ -205,8 +215,8 @@ func (s *tenantSite) remap(t *testing.T, recipe, nodes string, tenants int) {
 		m.nodes = nodes
 		m.config = recipe
 		m.write(t)
-		if _, stderr, code := m.roost(t, "reload"); code != 1 || !strings.Contains(stderr, "% of the tenants") {
-			t.Fatalf("a reload without --remap exits with %d: %s\nwant 1, and the share of tenants", code, stderr)
+		if _, stderr, code := m.roost(t, "reload"); code != 1 || !strings.Contains(stderr, "tenants without a pin get another node") {
+			t.Fatalf("a reload without --remap exits with %d: %s\nwant 1, and the tenants concerned", code, stderr)
 		}
 		m.must(t, "reload", "--remap")
 		s.writeAndCheck(t, "after the switch of "+m.name, tenants)
@@ -217,6 +227,7 @@ func TestRegistriesSwitchToDataAndGetAFourthShard(t *testing.T) {
 	t.Parallel()
 	s := newTenantSite(t, 3, roomsRecipe(t))
 	s.writeAndCheck(t, "at first", 20)
+	s.freeze(t)
 	s.remap(t, dataRecipe(t), s.balancers[0].nodes, 20)
 	s.writeAndCheck(t, "with three shards", 30)
 

@@ -151,7 +151,6 @@ func (b *balancer) boot() {
 	for _, id := range slices.Sorted(maps.Keys(b.disk.tables)) {
 		o.Tables = append(o.Tables, b.disk.tables[id])
 	}
-	o.KeepsData = sim.tenancy != nil
 	o.SavedPeers = b.disk.peers
 	if b.store != nil {
 		o.Store = b.store.id

@@ -30,16 +30,15 @@ const (
 type tenancy struct {
 	*simulation
 	tenants    []*tenant
-	discovered []core.NodeID // what the source lists now
+	pins       []core.PinIntent // in the file that each balancer reads at its next start or reload
+	discovered []core.NodeID    // what the source lists now
 }
 
 // tenant is a key with stored data.
 type tenant struct {
 	name   string
 	node   core.NodeID // has its data; "" until its first request
-	former core.NodeID // its node before a pin by command, or ""
-	// pinArrives is set while the pin is an edit that some balancer has not had yet, and pinIsLost once it has no copy left.
-	pinArrives, pinIsLost bool
+	former core.NodeID // its node before it was moved, or ""
 }
 
 func (t *tenancy) troubles() []trouble {
@@ -60,7 +59,7 @@ func (t *tenancy) troubles() []trouble {
 		{"drain", 2, own((*tenancy).drain)},
 		{"join", 1, own((*tenancy).join)},
 		{"reload", 1, (*simulation).reload},
-		{"pin", 2, own((*tenancy).pinOne)},
+		{"move", 2, own((*tenancy).moveOne)},
 	}
 	if len(t.stores) > 0 {
 		all = append(all, trouble{"database", 3, own((*tenancy).failDatabase)})
@@ -70,6 +69,7 @@ func (t *tenancy) troubles() []trouble {
 
 func (t *tenancy) run() {
 	t.setUp(1+t.rnd.IntN(4), 8, t.chance(0.3), false)
+	t.pins = []core.PinIntent{{Key: "filed", Nodes: []core.NodeID{spareNode}}}
 	t.stores = t.stores[:min(1, len(t.stores))]
 	for _, b := range t.balancers {
 		b.listed = b.listed[:3]
@@ -86,8 +86,7 @@ func (t *tenancy) run() {
 	t.wait(15 * time.Second)
 	t.checkAllServed()
 	t.keepRequesting()
-	t.pinOne()
-	t.pinOne()
+	t.moveWhileCalm()
 
 	begin := time.Duration(t.now) + 5*time.Second
 	t.end = begin + t.randomTime(10*time.Second, 90*time.Second)
@@ -100,6 +99,7 @@ func (t *tenancy) run() {
 	t.extraLatency = 0
 	t.wait(30 * time.Second)
 	t.undrainAll()
+	t.reloadSome(1)
 	t.wait(10 * time.Second)
 	t.checkAllServed()
 }
@@ -111,24 +111,12 @@ func (t *tenancy) adapt(c *core.Config) {
 	p.Settings.Keeps = core.KeepsData
 	p.Intent.Policy.HoldFor = 3 * time.Second
 	p.Intent.Shards = []core.NodeID{"n0", "n1", "n2", discoveredShard}
-	p.Intent.Pins = []core.PinIntent{{Key: "filed", Nodes: []core.NodeID{spareNode}}}
+	p.Intent.Pins = slices.Clone(t.pins)
 }
 
 func (t *tenancy) balancerBooted(b *balancer) {
 	t.pollSource(b)
 	b.every(2*time.Second, time.Second, func() { t.pollSource(b) })
-	b.every(500*time.Millisecond, 0, func() {
-		if !b.world.LacksPins() {
-			return
-		}
-		checked := control.SeedsChecked{Members: b.members}
-		for _, o := range t.balancers {
-			if o != b && !slices.Contains(b.members, o.id) {
-				checked.Missing = append(checked.Missing, o.member.Addr)
-			}
-		}
-		b.step(checked)
-	})
 }
 
 func (t *tenancy) pollSource(b *balancer) {
@@ -180,7 +168,6 @@ func (t *tenancy) crashAndRestart(b *balancer) func() {
 		t.logf("the disk of %s is lost", b.id)
 		b.disk = disk{}
 		t.check.addBalancer(b.id)
-		t.noteCopiesOfPins()
 	}
 	return func() { t.restart(b) }
 }
@@ -239,49 +226,50 @@ func (t *tenancy) failDatabase() func() {
 	return func() { s.down = false }
 }
 
-// pinOne gives a tenant that has no pin another node, by a command.
-func (t *tenancy) pinOne() func() {
-	b := t.someBalancer()
+// pin gives a tenant that has no pin another node in the file, and returns it. It may return nil.
+func (t *tenancy) pin() *tenant {
 	moved := t.tenants[1+t.rnd.IntN(len(t.tenants)-1)]
 	to := t.nodes[t.rnd.IntN(5)].id
-	if moved.former != "" || moved.node == to || !b.up {
+	if moved.former != "" || moved.node == to {
 		return nil
 	}
-	before := *moved
+	t.logf("the tenant %s moves to %s", moved.name, to)
 	moved.former = moved.node
 	moved.node = to
-	moved.pinArrives = true
-	t.pinKey(b, devices, moved.name, to, true)
-	if !moved.isPinnedIn(b.disk.edits) { // the command was refused
-		*moved = before
-	}
+	t.pins = append(t.pins, core.PinIntent{Key: moved.name, Nodes: []core.NodeID{to}})
+	return moved
+}
+
+// moveOne pins a tenant, and lets some balancers reload.
+func (t *tenancy) moveOne() func() {
+	t.pin()
+	t.reloadSome(0.5)
 	return nil
 }
 
-func (n *tenant) isPinnedIn(e *core.Edits) bool {
-	return e != nil && subject{"pin", devices, n.name}.isSet(e)
+func (t *tenancy) reloadSome(chance float64) {
+	for _, b := range t.balancers {
+		if b.up && b.ready && !b.paused && t.chance(chance) {
+			b.configure()
+		}
+	}
 }
 
-// noteCopiesOfPins updates the two exceptions. A balancer that has lost its disk is no excuse.
-func (t *tenancy) noteCopiesOfPins() {
-	for _, n := range t.tenants {
-		if n.former == "" {
-			continue
+// moveWhileCalm pins a tenant on one balancer. No balancer may serve it until the others have reloaded too.
+func (t *tenancy) moveWhileCalm() {
+	moved := t.pin()
+	t.balancers[0].configure()
+	t.wait(3 * time.Second)
+	for _, b := range t.balancers {
+		if moved != nil && len(t.balancers) > 1 && t.request(b, moved) {
+			t.check.fail("%s serves the tenant %s, although the balancers give it different nodes", b.id, moved.name)
 		}
-		copies := 0
-		for _, b := range t.balancers {
-			if n.isPinnedIn(b.disk.edits) {
-				copies++
-			}
-		}
-		n.pinArrives = n.pinArrives && copies < len(t.balancers)
-		n.pinIsLost = n.pinIsLost || (copies == 0 && len(t.stores) == 0)
 	}
+	t.reloadSome(1)
 }
 
 func (t *tenancy) keepRequesting() {
 	t.after(t.randomTime(0, 200*time.Millisecond), func() {
-		t.noteCopiesOfPins()
 		if b := t.someBalancer(); b.serves() {
 			t.request(b, t.tenants[t.rnd.IntN(len(t.tenants))])
 		}
@@ -300,7 +288,7 @@ func (t *tenancy) request(b *balancer, n *tenant) bool {
 			return false
 		}
 		pick.Release(&a)
-		t.checkNode(b, n, a.ID)
+		t.checkNode(b, p, n, a.ID)
 		a.Live.Requests.Add(1)
 		if ok, _ := t.probe(b, t.node(a.ID)); ok {
 			return true
@@ -316,17 +304,17 @@ func (t *tenancy) checkNodes(b *balancer, p *core.PoolView) {
 		a, obstacle := pick.Begin(p, &core.Key{Bytes: []byte(n.name)}, &pick.Request{}, 0, b.clock())
 		if obstacle == core.NoObstacle {
 			pick.Release(&a)
-			t.checkNode(b, n, a.ID)
+			t.checkNode(b, p, n, a.ID)
 		}
 	}
 }
 
-func (t *tenancy) checkNode(b *balancer, n *tenant, got core.NodeID) {
+func (t *tenancy) checkNode(b *balancer, p *core.PoolView, n *tenant, got core.NodeID) {
 	switch {
 	case n.node == "":
 		n.node = got
 	case got == n.node:
-	case got == n.former && (n.pinArrives || n.pinIsLost):
+	case got == n.former && p.Table.Exception(p.Table.Hash.Sum([]byte(n.name))) == nil: // its file is old
 	default:
 		t.check.fail("%s sends the tenant %s to %s, want %s", b.id, n.name, got, n.node)
 	}

@@ -17,6 +17,6 @@ pools:
     health: { probe: /healthz }
   tenants:
     nodes: [ "a=10.0.0.11:8080", "b=10.0.0.12:8080", "c=10.0.0.13:8080" ]
-    keeps: rooms # without strict: true, which needs three balancers; for stored data, see keeps: data
-    moves: { when: idle, remember: 8760h, grace: 1h }
+    keeps: data
+    shards: [ a, b, c ]
     health: { probe: /healthz }

@@ -108,11 +108,7 @@ func (r *router) changeRoutes() {
 			ChangeParams
 			Key string `query:"key" required:"true" doc:"the key" example:"acme/billing"`
 		}) (*answerWithETag[api.Changed], error) {
-			done, err := r.change(ctx, in.ChangeParams, core.RemovePin{Pool: in.Pool, Key: in.Key})
-			if err == nil && !in.DryRun {
-				done.Body.Warning = r.unpinWarning(in.Pool)
-			}
-			return done, err
+			return r.change(ctx, in.ChangeParams, core.RemovePin{Pool: in.Pool, Key: in.Key})
 		})
 }
 
@@ -220,4 +216,13 @@ func deadline(text string) (time.Duration, error) {
 			strconv.Quote(text))
 	}
 	return d, nil
+}
+
+// pinWarning returns the reason why a pin by command may not have the intended effect, or "".
+func (s *Server) pinWarning(pool core.PoolID, key string) string {
+	if s.options.Key == nil {
+		return ""
+	}
+	k, _ := s.options.Key(pool, key) // fails only for a pool of another balancer, whose routes are unknown
+	return k.Warning
 }

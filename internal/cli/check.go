@@ -62,11 +62,6 @@ func checkCommand() *cobra.Command {
 		if diags.Failed() {
 			return &failure{code: exitFail}
 		}
-		if output == "text" && !services {
-			if note := config.BestEffortNote(cfg); note != "" {
-				fmt.Fprintf(cmd.ErrOrStderr(), "%s: note: %s\n", file, note)
-			}
-		}
 		if effective {
 			if _, err := cmd.OutOrStdout().Write(cfg.Effective); err != nil {
 				return &failure{code: exitFail, err: fmt.Errorf("write: %w", err)}

@@ -103,8 +103,22 @@ func (s *source) serve(cmd *cobra.Command, o serve.Options, parent *upgrade.Pare
 	o.Inherited = inherited
 	o.Parent = parent
 	o.Program = &upgrade.Options{}
-	if !serve.AwaitStore(cmd.Context(), cfg, o) {
-		return nil
+	for {
+		isThere, hasWaited := serve.AwaitStore(cmd.Context(), cfg, o)
+		if !isThere {
+			return nil
+		}
+		if !hasWaited {
+			break
+		}
+		// No reload was possible meanwhile, so the file may have changed.
+		awaited := cfg.Store
+		if cfg, err = s.load(cmd.Flags(), cmd.ErrOrStderr()); err != nil {
+			return err
+		}
+		if cfg.Store == awaited {
+			break
+		}
 	}
 	b, err := serve.Open(cfg, o)
 	if err == nil {

@@ -33,7 +33,7 @@ func TestPoolThatKeepsDataRefusesWhatCouldMoveAKey(t *testing.T) {
 		{key, nodes + `keeps: data, shards: "a, b"`, true, ""},
 		{key, data + ", homes: 1, fallback: refuse, hold_for: 0s", true, ""},
 		{key, `nodes: [ "kubernetes:app" ], keeps: data, shards: [ app-0 ], pins: { acme: { nodes: [ app-1 ] } }`, true, ""},
-		{key + ", on_missing_key: balance", data, true, "a write without a key will go to any node"},
+		{key + ", on_missing_key: balance", data, false, "a write without a key could go to any node"},
 		{key, `nodes: [ "a=10.0.0.1:80*2" ], keeps: data, shards: a`, true, "weights have no effect"},
 		{key, nodes + "keeps: data", false, "needs shards"},
 		{key, nodes + "keeps: data, shards: []", false, "shards"},
@@ -49,6 +49,12 @@ func TestPoolThatKeepsDataRefusesWhatCouldMoveAKey(t *testing.T) {
 		{key, data + ", fallback: other", false, "would lack the data"},
 		{key, data + ", pins: { acme: { nodes: [ a, b ] } }", false, "exactly one node"},
 		{key, data + ", pins: { acme: { homes: 1 } }", false, "exactly one node"},
+		{key, `nodes: [ "kubernetes:prod/app", "kubernetes:next/app" ], keeps: data, shards: app-0`, false, "could give one name to two nodes"},
+		{key, `nodes: [ "docker:store", agents ], keeps: data, shards: a`, false, "could give one name to two nodes"},
+		{key, `nodes: [ "kubernetes:prod/app", "kubernetes:prod/big", "dns:spare.test:80" ], keeps: data, shards: app-0`, true, ""},
+		{key, `nodes: [ "a=10.0.0.1:80", "consul:one", "consul:two" ], keeps: data, shards: [ a, "10.0.0.2:80" ]`, true, ""},
+		{key, nodes + "keeps: rooms, moves: { when: idle, remember: 24h }", true, "the pool is frozen"},
+		{key, nodes + "keeps: rooms, moves: { when: idle, remember: 23h }", true, ""},
 		{"name: keyless", data, false, "the route has no key"},
 		{`key: { from: "path[0]", look_up: "http://10.0.0.5/{key}" }`, data, false, "look_up could"},
 	} {
@@ -72,15 +78,13 @@ func TestRouteToDataRejectsRequestsWithoutAKey(t *testing.T) {
 	}
 }
 
-func TestOnlyThePoolThatStoresDataByMovesGetsTheBestEffortNote(t *testing.T) {
-	for pool, want := range map[string]bool{
-		"keeps: rooms, moves: { when: idle, remember: 8760h }": true,
-		"keeps: rooms, moves: when_idle":                       false,
-		"keeps: data, shards: a":                               false,
+func TestKeyFromThePathRefusesEscapesUnlessDecodeIsWritten(t *testing.T) {
+	for key, want := range map[string]bool{
+		`"path[0]"`: true, `path`: true, `"header:X-Org"`: false, `{ from: "path[0]", decode: true }`: false, `{ from: "path[0]", decode: false }`: false,
 	} {
-		cfg, _ := parseDataFile(t, `key: "path[0]"`, `nodes: [ "a=10.0.0.1:80" ], `+pool)
-		if note := BestEffortNote(cfg); strings.Contains(note, "keeps: data") != want {
-			t.Errorf("%s: the note is %q, want one: %t", pool, note, want)
+		cfg, diags := parseDataFile(t, "key: "+key, "keeps: data, shards: a")
+		if cfg == nil || cfg.Routes[0].Keys[0].RefusesEscapes != want {
+			t.Errorf("key %s: RefusesEscapes is not %t; diagnostics %v", key, want, diags)
 		}
 	}
 }

@@ -319,7 +319,7 @@ func (x *Extended) Config() *core.Config {
 			l.Routes = slices.Insert(slices.Clone(l.Routes), x.base.listeners[l.Name].first, routes...)
 			l.NeedsSNI = l.Settings.Protocol == core.ServesTCP
 			l.Settings.Restricted = slices.ContainsFunc(l.Routes, route.Restricts)
-			indexRoutes(l)
+			route.Index(l)
 		}
 	}
 	cfg.Routes = slices.Insert(slices.Clone(cfg.Routes), len(cfg.Routes)-len(x.base.fallbacks), all...)

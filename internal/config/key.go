@@ -62,7 +62,7 @@ func (r *routeDraft) readKey(d *decoder, v value, pathOK bool) {
 	d.section(v,
 		setting{name: "from", kind: "key", required: true, read: func(v value) { from = v },
 			doc: "The key itself, written as it would be without the block."},
-		d.toggle("decode", "", &decode, "Percent-decode the value, so that `my%20pad` in a path gives the same key as in a query, which is always decoded. It applies before `regex`. By default only the segments and captures of the path are decoded, and in a pool that stores data nothing is. A change moves the keys that have escapes.").storeIn(&decodeAt),
+		d.toggle("decode", "", &decode, "Percent-decode the value, so that `my%20pad` in a path gives the same key as in a query, which is always decoded. It applies before `regex`. By default only the segments and captures of the path are decoded. In a pool that keeps data, a key from the path that has an escape is refused unless you write this setting. A change moves the keys that have escapes.").storeIn(&decodeAt),
 		setting{name: "regex", kind: "regular expression (RE2)", read: func(v value) {
 			if text, ok := d.text(v); ok {
 				re, err := route.ParseRegexp(text)
@@ -109,7 +109,8 @@ func (r *routeDraft) readKey(d *decoder, v value, pathOK bool) {
 	}
 	k.Lookup = lookup
 	k.Decode = decode
-	k.DecodeNames = k.DecodeNames && !decodeAt.isExplicit()
+	k.DecodeWritten = decodeAt.isExplicit()
+	k.DecodeNames = k.DecodeNames && !k.DecodeWritten
 	k.Lower = lower
 	if hasPart(k, core.FromConversation) && (regex != nil || lookup != nil || decode || lower) {
 		d.fail(from, CodeConflict, "remove regex, look_up, decode and lower", "conversation yields a hash, not the text of the message, so it cannot be transformed or looked up")
@@ -141,11 +142,13 @@ func (r *routeDraft) addKey(d *decoder, v value, sc route.Scope, regex core.Matc
 	return &r.rt.Keys[len(r.rt.Keys)-1]
 }
 
-// keepStoredSpelling withdraws the default of decode in a pool that stores data, where it would give stored tenants other nodes.
+// keepStoredSpelling withdraws the default of decode in a pool that keeps data. Without decoding, one tenant could have two
+// keys. With it, tenants that were stored with escapes would get other nodes. So the file must decide, or escapes are refused.
 func (r *routeDraft) keepStoredSpelling(p *core.Pool) {
-	storesData := p.Settings.Keeps == core.KeepsData || p.Settings.Moves.StoresData()
-	for i := range r.rt.Keys {
-		r.rt.Keys[i].DecodeNames = r.rt.Keys[i].DecodeNames && !storesData
+	for i := 0; i < len(r.rt.Keys) && p.KeepsData(); i++ {
+		k := &r.rt.Keys[i]
+		k.DecodeNames = false
+		k.RefusesEscapes = k.ReadsPath() && !k.DecodeWritten
 	}
 }
 

@@ -294,6 +294,8 @@ type Target struct {
 	StartedAt mono.Time
 	// OtherAddrs are the further ports of an owner with several. They are tried if Addr refuses connections.
 	OtherAddrs []string
+	// Urgent is set if requests wait for the result of the first check.
+	Urgent bool
 }
 
 // ProbeResult is the result of one health check.
@@ -311,4 +313,5 @@ type ProbeResult struct {
 
 	NotListening  bool // the connection has failed because nothing listens at Addr
 	OtherPortOpen bool // Addr has refused the connection, but an address in Target.OtherAddrs has not
+	Declined      bool // the node has responded that it cannot serve: with a 5xx, or a gRPC status other than SERVING
 }

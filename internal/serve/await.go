@@ -29,11 +29,11 @@ var errAwaitingStore = errors.New("waiting for the shared database")
 // Meanwhile client connections are refused, so that an upstream load balancer sends them elsewhere.
 // The admin listener reports that the process is alive and why it is not ready.
 //
-// AwaitStore returns false if ctx is done or an operator stops the balancer first. Otherwise call
-// Open next, which reports any other problems.
-func AwaitStore(ctx context.Context, cfg *core.Config, o Options) bool {
+// there is false if ctx is done or an operator stops the balancer first. Otherwise call Open next, which
+// reports any other problems. If waited is true, read the configuration again before that.
+func AwaitStore(ctx context.Context, cfg *core.Config, o Options) (there, waited bool) {
 	if o.Parent != nil {
-		return true // in an upgrade, the old process keeps serving if this one fails
+		return true, false // in an upgrade, the old process keeps serving if this one fails
 	}
 	log := slog.New(logging.New(o.LogTo, cfg.Log))
 	ctx, stop := context.WithCancel(ctx)
@@ -41,13 +41,12 @@ func AwaitStore(ctx context.Context, cfg *core.Config, o Options) bool {
 	listeners := newGroup(make(chan error, 1))
 	defer listeners.end()
 	open := sync.OnceFunc(func() { openWaitingAdmin(listeners, cfg, o, log, stop) })
-	waited := false
 	notify := func(state string) {
 		if err := systemd.Notify(state); err != nil {
 			log.Debug("failed to notify the service manager", "error", err)
 		}
 	}
-	there := persist.Await(ctx, cfg, log, func() {
+	there = persist.Await(ctx, cfg, log, func() {
 		open()
 		notify("STATUS=waiting for the shared database\nEXTEND_TIMEOUT_USEC=60000000")
 		waited = true
@@ -55,7 +54,7 @@ func AwaitStore(ctx context.Context, cfg *core.Config, o Options) bool {
 	if waited && there {
 		notify("STATUS=") // otherwise systemd keeps showing the old status
 	}
-	return there
+	return there, waited
 }
 
 // openWaitingAdmin opens the admin listeners so that operators and monitors can find out why the

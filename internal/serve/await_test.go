@@ -27,7 +27,7 @@ func TestAStartWaitsForTheSharedDatabase(t *testing.T) {
 	lb.write(conf)
 	wait := func(ctx context.Context) <-chan bool {
 		there := make(chan bool, 1)
-		go func() { there <- AwaitStore(ctx, lb.load(), Options{LogTo: lb.log}) }()
+		go func() { there <- isStoreThere(ctx, lb.load(), Options{LogTo: lb.log}) }()
 		return there
 	}
 
@@ -66,7 +66,7 @@ func TestAStartWaitsForTheSharedDatabase(t *testing.T) {
 	}
 
 	server.Stop()
-	if !AwaitStore(t.Context(), lb.load(), Options{}) {
+	if there, waited := AwaitStore(t.Context(), lb.load(), Options{}); !there || waited {
 		t.Error("AwaitStore = false with a local copy of the database, want true without waiting")
 	}
 	start(t, conf, testOptions{}).log.await(0, "starting from the local copy")
@@ -79,7 +79,7 @@ func TestStopEndsTheWaitForTheSharedDatabase(t *testing.T) {
 	lb.write(fmt.Sprintf("pools: { fn: { nodes: [ a:1 ] } }\nstate: %s\nadmin: { listen: off }\nstore: postgres://roost@%s/roost\n", dir, porttest.Free(t)))
 	cfg := lb.load()
 	there := make(chan bool, 1)
-	go func() { there <- AwaitStore(t.Context(), cfg, Options{LogTo: lb.log}) }()
+	go func() { there <- isStoreThere(t.Context(), cfg, Options{LogTo: lb.log}) }()
 	waittest.For(t, "the admin socket is open", func() bool { return connects("unix", dir+"/roost.sock") })
 	if status := overSocket(t, dir+"/roost.sock").do("POST", "/api/v1/stop", "", nil); status != 200 {
 		t.Fatalf("POST /api/v1/stop: status %d, want 200", status)
@@ -87,4 +87,10 @@ func TestStopEndsTheWaitForTheSharedDatabase(t *testing.T) {
 	if <-there {
 		t.Error("AwaitStore = true after a stop request, want false")
 	}
+}
+
+// isStoreThere reports whether AwaitStore has waited for the store, and has found it.
+func isStoreThere(ctx context.Context, cfg *core.Config, o Options) bool {
+	there, waited := AwaitStore(ctx, cfg, o)
+	return there && waited
 }

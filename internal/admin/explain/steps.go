@@ -57,7 +57,7 @@ func (s *report) describeRoute(rt, given *core.Route) {
 	}
 	s.describeAuth(rt.Auth, "")
 	byKey := ""
-	if x.Pool != nil && (x.Reply.Status == 0 || x.Reply.Status == 429 || x.Reply.Code == "key_missing") {
+	if x.Pool != nil && (x.Reply.Status == 0 || x.Reply.Status == 429 || x.Reply.Code == "key_missing" || x.Reply.Code == "key_escaped") {
 		s.describePool(rt)
 		byKey = s.describeKey(given)
 		if x.Reply.Status == 0 {
@@ -119,7 +119,11 @@ func (s *report) cause() string {
 		return "no route matches"
 	case "key_missing":
 		return "the request has no key"
-	case "pool_empty", "pool_full", "owner_unreachable":
+	case "key_escaped":
+		return "the key has a percent escape; write decode: true in the key, or decode: false if tenants are stored with escapes"
+	case "layout_changed":
+		return "the balancer has started with a file that may give tenants other nodes; see 'roost status'"
+	case "pool_empty", "pool_full", "owner_unreachable", "layouts_differ":
 		return "no node can accept the request"
 	case "slash_required":
 		return "the rewrite removes the whole path, so the client is redirected to " + s.a.Location

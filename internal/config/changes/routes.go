@@ -77,6 +77,9 @@ func keyText(k *core.KeyProgram) string {
 	if k.DecodeNames {
 		text += ", with decoded segments"
 	}
+	if k.RefusesEscapes {
+		text += ", without escapes"
+	}
 	if k.Lower {
 		text += ", in lower case"
 	}

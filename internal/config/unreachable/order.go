@@ -170,7 +170,7 @@ func (o *Order) covering(from, limit int, host string, m *core.Match, pathFeatur
 				break
 			}
 			hasHost := o.hosts[j] == nil || slices.ContainsFunc(hosts, func(host string) bool { return o.hosts[j][host] })
-			if hasHost && covers(&o.routes[j].Match, m) {
+			if hasHost && Covers(&o.routes[j].Match, m) {
 				found = append(found, j)
 				break
 			}

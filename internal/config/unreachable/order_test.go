@@ -45,7 +45,7 @@ func TestOrderAgreesWithComparingAllRoutes(t *testing.T) {
 			var want []int
 			var first *core.Route
 			for j, other := range routes {
-				if !covers(&other.Match, &rt.Match) {
+				if !Covers(&other.Match, &rt.Match) {
 					continue
 				}
 				if j >= from && (host == "") == (len(other.Match.Hosts) == 0) && matchesHosts(other.Match.Hosts, host) {

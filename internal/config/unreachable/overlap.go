@@ -3,6 +3,7 @@ package unreachable
 // This file decides whether two matches have requests in common.
 
 import (
+	"net/netip"
 	"slices"
 	"strings"
 
@@ -92,6 +93,30 @@ func segmentsOverlap(a, b *core.Segment) bool {
 		}
 	}
 	return false
+}
+
+// Overlap reports whether one request may match both a and b, ignoring hosts.
+func Overlap(a, b *core.Match) bool {
+	if !ConditionsOverlap(a, b) || !clientsOverlap(a.Clients, b.Clients) {
+		return false
+	}
+	for i := range a.Paths {
+		for j := range b.Paths {
+			other := b.Paths[j]
+			other.Subtree = nil
+			if overlaps, _ := compare(&a.Paths[i], &other); overlaps {
+				return true
+			}
+		}
+	}
+	return len(a.Paths) == 0 || len(b.Paths) == 0
+}
+
+func clientsOverlap(a, b core.Networks) bool {
+	within := func(inner, outer core.Networks) bool {
+		return slices.ContainsFunc(inner, func(p netip.Prefix) bool { return outer.Contains(p.Addr()) })
+	}
+	return a == nil || b == nil || within(a, b) || within(b, a)
 }
 
 // ConditionsOverlap reports whether one request can have the method, the fields, the query and the body for both a and b.

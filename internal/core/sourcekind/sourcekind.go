@@ -28,13 +28,15 @@ type Kind struct {
 	Central bool
 	// ReusesAddresses is true if a node's address soon passes to an unrelated one.
 	ReusesAddresses bool
+	// RunsNodes is true if the nodes may restart together with the source, and return with each other's addresses.
+	RunsNodes bool
 }
 
 // kinds is read-only. Error messages list the schemes in this order.
 var kinds = [...]Kind{
 	{Scheme: "dns", Example: "dns:api.internal:8080", QueryKeys: []string{"server"}},
 	{Scheme: "srv", Example: "srv:_http._tcp.api.internal", QueryKeys: []string{"server"}},
-	{Scheme: "docker", Example: "docker:app=api", Synonyms: []string{"podman"}, Registry: true},
+	{Scheme: "docker", Example: "docker:app=api", Synonyms: []string{"podman"}, Registry: true, RunsNodes: true},
 	{Scheme: "consul", Example: "consul:api", QueryKeys: []string{"dc", "tag", "ns", "partition"}, Registry: true, Central: true},
 	{Scheme: "kubernetes", Example: "kubernetes:default/api:http", Synonyms: []string{"k8s", "kube"}, Registry: true, Central: true, ReusesAddresses: true},
 }

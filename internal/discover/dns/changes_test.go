@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -56,9 +55,6 @@ func TestStandbyTargetsAreUsedWhileAllBetterOnesAreUnhealthy(t *testing.T) {
 		a, err := source.lookUpServices(t.Context())
 		if len(a.Entries) != want {
 			t.Errorf("lookUpServices with %d unhealthy nodes = %s, %v; want %d nodes", i, entries(a), err, want)
-		}
-		if standby := []core.NodeID{"a", "b", "c", "d"}[want:]; !slices.Equal(a.Standby, standby) {
-			t.Errorf("with %d unhealthy nodes, Standby = %v, want %v", i, a.Standby, standby)
 		}
 		unhealthy[fmt.Sprintf("10.0.0.%d:80", i)] = true
 		source.SetUnhealthy(unhealthy)

@@ -178,10 +178,6 @@ func (s *Source) lookUpServices(ctx context.Context) (a nodelist.Answer, err err
 	var failed error
 	for i, srv := range all {
 		if i > 0 && srv.Priority > all[i-1].Priority && slices.ContainsFunc(a.Entries, func(e nodelist.Entry) bool { return !unhealthy[e.Address] }) {
-			for _, standby := range all[i:] {
-				a.Standby = append(a.Standby, core.NodeID(nodelist.Name(standby.Target)))
-			}
-			slices.Sort(a.Standby)
 			break
 		}
 		name := strings.TrimSuffix(srv.Target, ".")

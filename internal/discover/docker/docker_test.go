@@ -20,6 +20,7 @@ import (
 	"roost/internal/discover/discovertest"
 	"roost/internal/discover/nodelist"
 	"roost/internal/discover/rest"
+	"roost/internal/testkit/waittest"
 )
 
 // daemon is a fake Docker API on a Unix socket.
@@ -32,6 +33,7 @@ type daemon struct {
 	cut        bool // truncate the next container list
 	eventsHang bool // requests for events get no response, not even a header
 	requests   map[string]bool
+	socket     string
 }
 
 func (d *daemon) set(containers, event string) {
@@ -57,6 +59,7 @@ func (d *daemon) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	d.mu.Unlock()
 	if r.URL.Path != "/events" {
+		w.Header().Set("Connection", "close") // so that each listing needs the socket
 		fmt.Fprint(w, containers)
 		return
 	}
@@ -96,6 +99,7 @@ func serve(t *testing.T, d *daemon, conf core.NodeSource) (s *Source, toggle fun
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	socket := filepath.Join(dir, "sock")
+	d.socket = socket
 	var server *httptest.Server
 	stop := func() {
 		if server != nil {
@@ -302,5 +306,37 @@ func TestContainersAreReachedDirectlyThroughAProxyInASiblingContainer(t *testing
 	}
 	if got := discovertest.Text(s.answer(all, &location{nets: s.nets(), contained: s.sibling})); !strings.HasPrefix(got, "near=127.0.0.4:80 container far is left out") || !strings.Contains(got, "network connect") {
 		t.Errorf("nodes = %q, want near=127.0.0.4:80, and far left out with advice to run 'network connect'", got)
+	}
+}
+
+func TestAliasOfALinkIsNoName(t *testing.T) {
+	t.Parallel()
+	if got := (&container{Names: []string{"/backup/store0", "/store0"}}).name(); got != "store0" {
+		t.Errorf("name() = %q, want store0", got)
+	}
+}
+
+func TestKillThatNoListingFollowsEmptiesTheList(t *testing.T) {
+	t.Parallel()
+	for action, want := range map[string]int{"kill": 0, "rename": 1} {
+		d := &daemon{containers: list(bridgeContainer("api-1", "172.17.0.2", "Up", port80))}
+		s, _ := serve(t, d, core.NodeSource{Scheme: "docker", Name: "app=api"})
+		var last nodelist.Answer
+		var once sync.Once
+		s.Follow(t.Context(), func(a nodelist.Answer) {
+			last = a
+			once.Do(func() { // as a daemon that shuts down, which accepts no further connection
+				waittest.For(t, "both streams are open", func() bool {
+					d.mu.Lock()
+					defer d.mu.Unlock()
+					return len(d.requests) == 3
+				})
+				os.Remove(d.socket)
+				d.set(d.containers, fmt.Sprintf(`{"Type":"container","Action":%q}`, action))
+			})
+		})
+		if len(last.Entries) != want {
+			t.Errorf("after the event %s, the last answer has %d containers, want %d", action, len(last.Entries), want)
+		}
 	}
 }

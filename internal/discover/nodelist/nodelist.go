@@ -32,7 +32,6 @@ type Answer struct {
 	Exact   bool
 	Scope   string
 	Version uint64
-	Standby []core.NodeID // sorted
 }
 
 // Entry is one node as listed by a source.

@@ -38,7 +38,11 @@ func (f *followedPool) place(view *core.PoolView, p *Placement, tables Tables) e
 	view.Nodes = make([]core.NodeView, len(p.Nodes))
 	for i, placed := range p.Nodes {
 		n := core.NodeView{ID: table.Roster[i].ID, Addr: placed.Address, Unannounced: placed.Unannounced, Tag: table.CookieTag(table.Roster[i].ID)}
-		if was := left[n.ID]; was != nil {
+		if placed.Public != "" || len(placed.Ports) > 0 {
+			n.Ports = &core.NodePorts{Public: placed.Public, Addrs: placed.Ports}
+		}
+		// With new counters, the engine closes the connections of tenants to the old address.
+		if was := left[n.ID]; was != nil && !(table.Sharded && was.HasMoved(&n)) {
 			n.Live = was.Live
 			n.Addr = cmp.Or(n.Addr, was.Addr)
 			delete(left, n.ID)
@@ -47,9 +51,6 @@ func (f *followedPool) place(view *core.PoolView, p *Placement, tables Tables) e
 		}
 		if placed.Via != "" {
 			n.Via = &core.RelayPath{Member: placed.Via, Pool: view.ID, Node: n.ID}
-		}
-		if placed.Public != "" || len(placed.Ports) > 0 {
-			n.Ports = &core.NodePorts{Public: placed.Public, Addrs: placed.Ports}
 		}
 		view.Nodes[i] = n
 	}

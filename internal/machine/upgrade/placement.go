@@ -31,10 +31,10 @@ type Placement struct {
 	Delta  []byte       `json:"delta,omitempty"` // otherwise the changes, if any
 	Nodes  []PlacedNode `json:"nodes,omitempty"` // in the order of the table's roster
 
-	Rate           int  `json:"rate,omitempty"` // the receiver's share of PoolRate
-	Paused         bool `json:"paused,omitempty"`
-	Minority       bool `json:"minority,omitempty"`
-	AwaitsMajority bool `json:"in_doubt,omitempty"` // PoolView.AwaitsMajority
+	Rate           int32 `json:"rate,omitempty"` // the receiver's share of PoolRate
+	Paused         bool  `json:"paused,omitempty"`
+	Minority       bool  `json:"minority,omitempty"`
+	AwaitsMajority bool  `json:"in_doubt,omitempty"` // PoolView.AwaitsMajority
 
 	// PoolRate and LimitsNew are the fields of core.MoveSettings that the engine needs.
 	PoolRate  int  `json:"pool_rate,omitempty"`
@@ -90,8 +90,8 @@ func (p *olderProcess) placements(s *core.Snapshot, open *Open, all []Open, tabl
 
 // rateShare returns one older process's share of the balancer's move rate, which is divided among
 // the older processes that have connections to move.
-func rateShare(view *core.PoolView, open *Open, all []Open) int {
-	parts := 1
+func rateShare(view *core.PoolView, open *Open, all []Open) int32 {
+	parts := int32(1)
 	for i := range all {
 		if &all[i] != open && slices.ContainsFunc(all[i].Census, func(c core.Census) bool { return c.Pool == view.ID && c.Strays > 0 }) {
 			parts++

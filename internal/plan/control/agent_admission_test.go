@@ -66,7 +66,7 @@ func TestAllBalancersAdmitTheSameNodesOfAnAgent(t *testing.T) {
 		ofB := NewWorld(Origin{Self: b, MachineAddresses: ownsAddresses("10.0.0.2", "192.0.2.2")})
 		steps(t, ofB, slices.Concat([]Event{Configured{cfg}}, events)...)
 		ofA := NewWorld(Origin{Self: a, MachineAddresses: ownsAddresses("10.0.0.1")})
-		steps(t, ofA, slices.Concat([]Event{Configured{cacheConfig("x")}}, events, []Event{PeerMessage{b, ofB.cluster.ownLists(cfg, nil)}})...)
+		steps(t, ofA, slices.Concat([]Event{Configured{cacheConfig("x")}}, events, []Event{PeerMessage{b, ofB.cluster.ownLists(cfg, nil, nil)}})...)
 		for name, w := range map[string]*World{"a": ofA, "b": ofB} {
 			if got := w.poolOf("fn").conf.Intent.Nodes; len(got)-1 != want {
 				t.Errorf("NoAgents %t on b: balancer %s has the nodes %v, want %d of the agent", noAgents, name, got, want)

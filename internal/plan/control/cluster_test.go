@@ -149,7 +149,7 @@ func (c *testCluster) resendAll() {
 				continue
 			}
 			c.step(other, PeerMessage{c.memberAs(other, id), me.w.cluster.lastState})
-			c.step(other, PeerMessage{c.memberAs(other, id), me.w.cluster.ownLists(me.w.cfg, me.w.listings)})
+			c.step(other, PeerMessage{c.memberAs(other, id), me.w.cluster.ownLists(me.w.cfg, me.w.listings, me.w.tenantLists)})
 			c.step(other, PeerMessage{c.memberAs(other, id), me.w.nodeReports()})
 		}
 	}

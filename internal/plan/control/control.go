@@ -232,6 +232,9 @@ func Assemble(cfg *core.Config, listed ...core.Listing) (*core.Snapshot, error) 
 	numbered.Pools = slices.Clone(cfg.Pools)
 	for i := range numbered.Pools {
 		numbered.Pools[i].Health.MustPass = false // there are no checks, so all nodes count as healthy
+		if numbered.Pools[i].KeepsData() {
+			numbered.Pools[i].Health.Kind = core.HealthNone
+		}
 	}
 	for _, a := range NewWorld(Origin{}).Step(0, ConfiguredAndListed{Configured{&numbered}, listed}) {
 		switch a := a.(type) {

@@ -26,7 +26,7 @@ func largeCluster(tb testing.TB) (w *World, now mono.Time, others []core.Member)
 	w.Step(now, MembersChanged{others})
 	w.Step(now, Configured{cfg})
 	for _, m := range others[1:] {
-		w.Step(now, PeerMessage{m, w.cluster.ownLists(cfg, nil)})
+		w.Step(now, PeerMessage{m, w.cluster.ownLists(cfg, nil, nil)})
 	}
 	for _, n := range p.Intent.Nodes {
 		w.Step(now, Probed{core.ProbeResult{Pool: "fn", Node: n.ID, Addr: n.Addr, OK: true}})

@@ -2,6 +2,7 @@ package control
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -30,11 +31,11 @@ func TestFollowerPlacesDataByItsOwnShards(t *testing.T) {
 			others = m.OtherShards
 		}
 	}
-	s.want("other shards", others, []core.PoolShards{{Pool: "fn", Shards: []core.NodeID{}}})
+	s.want("other shards", others, []core.PoolShards{{Pool: "fn", Shards: []core.NodeID{}, Differs: []string{"shards"}, AllRefused: true}})
 }
 
 func TestLeaderKeepsTheTableOfPeersThatHaveYetToSwitchToData(t *testing.T) {
-	s := joined(t, savedBy("me", "me p"), roomsConfig("abc", withTenants), "p")
+	s := joined(t, savedBy("me", "me p"), roomsConfig("abc", withGrace), "p")
 	s.from("p", listsWith("abc"))
 	before := s.pool().Table.Digest
 	s.do(Configured{roomsConfig("abc", withShards("abc"))})
@@ -45,97 +46,6 @@ func TestLeaderKeepsTheTableOfPeersThatHaveYetToSwitchToData(t *testing.T) {
 	switched.Pools[0].Intent.Shards = []core.NodeID{"a", "b", "c"}
 	s.from("p", switched)
 	s.want("the cluster's table after the switch", s.World().cluster.manifest.Tables["fn"], s.pool().Table.Digest)
-}
-
-func TestPeerWithTheSameShardsIsNotReported(t *testing.T) {
-	s := ledBy(t, "p", roomsConfig("abc", withShards("ab")))
-	same := listsWith("abc")
-	same.Pools[0].Intent.Shards = []core.NodeID{"a", "b"}
-	s.from("p", same)
-	s.from("q", listsWith("abc"))
-	withOtherShards := func() (ids []core.MemberID) {
-		for _, m := range s.Status().Members.Members {
-			if len(m.OtherShards) > 0 {
-				ids = append(ids, m.ID)
-			}
-		}
-		return ids
-	}
-	s.want("members with other shards", withOtherShards(), memberIDs("q"))
-	s.reach("p")
-	s.want("members with other shards after q has gone", withOtherShards(), memberIDs(""))
-}
-
-func TestOnlyAClusteredBalancerWithoutStateWaitsForPins(t *testing.T) {
-	saved := savedBy("me", "me p").Manifest
-	for name, c := range map[string]struct {
-		change func(*Origin)
-		waits  bool
-	}{
-		"without state":       {func(*Origin) {}, true},
-		"with state":          {func(o *Origin) { o.Manifest = saved }, false},
-		"with a shared store": {func(o *Origin) { o.Store = sharedStore }, false},
-		"without seeds":       {func(o *Origin) { o.HasSeeds = false }, false},
-		"without gossip":      {func(o *Origin) { o.Self.ID = "" }, false},
-		"without data":        {func(o *Origin) { o.KeepsData = false }, false},
-		"restarted while it waited": {func(o *Origin) {
-			o.Manifest = saved
-			o.Seat.LacksPins = true
-		}, true},
-	} {
-		o := withoutState()
-		c.change(&o)
-		if got := newStage(t, o).World().LacksPins(); got != c.waits {
-			t.Errorf("%s: LacksPins() = %t, want %t", name, got, c.waits)
-		}
-	}
-}
-
-// withoutState returns the Origin of a clustered balancer that keeps data, and has an empty state directory.
-func withoutState() Origin { return Origin{Self: member("me"), HasSeeds: true, KeepsData: true} }
-
-func TestBalancerRefusesKeysUntilItHasAllPins(t *testing.T) {
-	allResponded := &SeedsChecked{Members: memberIDs("p q")}
-	for _, c := range []struct {
-		name    string
-		p, q    string // the traits of their states
-		seeds   *SeedsChecked
-		refuses bool
-	}{
-		{"a peer with all pins has the same edits", "", "other-edits", nil, false},
-		{"the peers with all pins have other edits", "other-edits", "other-edits", allResponded, true},
-		{"new cluster", "lacks-pins", "lacks-pins", allResponded, false},
-		{"new cluster, before the seeds are checked", "lacks-pins", "lacks-pins", nil, true},
-		{"new cluster with a missing seed", "lacks-pins", "lacks-pins", &SeedsChecked{Missing: []string{"r:7946"}}, true},
-		{"new cluster with a member that has yet to arrive", "lacks-pins", "lacks-pins", &SeedsChecked{Members: memberIDs("p q r")}, true},
-		{"one peer with all pins has other edits", "lacks-pins", "other-edits", allResponded, true},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			s := joined(t, withoutState(), roomsConfig("ab", withShards("ab")), "p silent, q silent")
-			s.do(editsOf(core.PoolEdits{}))
-			s.want("refuses keys at first", s.pool().Minority, true)
-			s.report("p", c.p)
-			s.report("q", c.q)
-			if c.seeds != nil {
-				s.do(*c.seeds)
-			}
-			s.want("refuses keys", s.pool().Minority, c.refuses)
-			s.run(time.Second)
-			s.want("reports to its peers that it lacks pins", lastSent[State](s).LacksPins, c.refuses)
-		})
-	}
-}
-
-func TestStatusNamesTheSeedsForWhichABalancerWaits(t *testing.T) {
-	s := joined(t, withoutState(), roomsConfig("ab", withShards("ab")), "p silent")
-	s.do(editsOf(core.PoolEdits{}))
-	for _, missing := range [][]string{{"q:7946", "r:7946"}, {"r:7946"}} {
-		s.do(SeedsChecked{Missing: missing})
-		s.run(time.Second)
-		s.want("missing seeds", s.Status().Members.MissingSeeds, missing)
-	}
-	s.report("p", "")
-	s.want("missing seeds once the pins have arrived", s.Status().Members.MissingSeeds, []string(nil))
 }
 
 func TestStatusListsEachPinnedNodeOnce(t *testing.T) {
@@ -170,7 +80,7 @@ func TestShardIsRefusedWhileBalancersGiveItDifferentAddresses(t *testing.T) {
 		s.do(Configured{moved})
 		s.want("the node may be dialed while one file is old", s.node("a").Reachable, false)
 		s.want("another node may be dialed", s.node("b").Reachable, true)
-		s.want("the note names the member", strings.Contains(fmt.Sprint(s.poolStatus().Notes), " on "+string(late)), true)
+		s.want("status names the member", strings.Contains(s.poolStatus().Data.Withheld["a"], " on "+string(late)), true)
 		s.from(late, newLists)
 		s.passChecks()
 		s.want("the node may be dialed once all agree", s.node("a").Reachable, true)
@@ -178,22 +88,117 @@ func TestShardIsRefusedWhileBalancersGiveItDifferentAddresses(t *testing.T) {
 	}
 }
 
-func TestStoreThatHasNeverRunGetsNoNewTenants(t *testing.T) {
-	for hasRun, wantSlots := range map[bool]bool{false: false, true: true} {
-		s := standalone(t, roomsConfig("abc", withTenants))
-		s.passChecks()
-		sleepers(s.pool())
-		s.run(time.Second)
-		s.do(Configured{roomsConfig("abcd", withTenants)})
-		if hasRun {
-			s.passChecks()
+func withHTTPChecks(p *core.Pool) {
+	p.Health.Kind = core.HealthHTTP
+	p.Intent.Policy.HoldFor = time.Second
+}
+
+// triesTenantsAt reports whether the tenants of a node are sent to it.
+func (s *stage) triesTenantsAt(id core.NodeID) bool {
+	return s.pool().TriesTenantsAt(core.NodeRef(slices.IndexFunc(s.pool().Nodes, func(n core.NodeView) bool { return n.ID == id })))
+}
+
+func TestStoreIsTriedUnlessItsCheckDeclinesOrCannotConnect(t *testing.T) {
+	slow := core.ProbeResult{Connected: true}
+	declines := core.ProbeResult{Connected: true, MachineAnswered: true, Declined: true}
+	s := newStage(t, Origin{})
+	s.do(Configured{roomsConfig("ab", withShards("ab"), withHTTPChecks)})
+	s.want("tried before its first check", s.triesTenantsAt("a"), false)
+	s.passChecks()
+	for _, step := range []struct {
+		name    string
+		result  core.ProbeResult
+		isTried bool
+	}{
+		{"slow", slow, true},
+		{"refused", checkIsRefused, false},
+		{"404", core.ProbeResult{Connected: true, MachineAnswered: true}, true},
+		{"503", declines, false},
+		{"slow after a 503", slow, false},
+		{"passed", core.ProbeResult{OK: true}, true},
+	} {
+		for range 4 {
+			s.check("a", step.result)
+			s.check("b", core.ProbeResult{OK: true})
 			s.run(time.Second)
 		}
-		for range 8 {
-			s.check("abc", core.ProbeResult{OK: true})
-			s.check("d", checkIsRefused)
-			s.run(time.Second)
-		}
-		s.want(fmt.Sprint("the failed node has slots; it has run: ", hasRun), s.homeSlots()[3] > 0, wantSlots)
+		s.want(step.name, s.triesTenantsAt("a"), step.isTried)
 	}
+	s.check("ab", declines)
+	s.run(time.Second)
+	s.want("tried while all decline", s.triesTenantsAt("a"), false)
+}
+
+func TestStoreThatFailsWhileItsListIsStaleStaysOutUntilItIsConfirmed(t *testing.T) {
+	s := standalone(t, roomsConfig("", withShards("ab"), fromPods))
+	s.do(pods("ab", "", ""))
+	s.passChecks()
+	stale := pods("ab", "", "")
+	stale.Stale = true
+	s.do(stale)
+	s.want("tried while it works", s.triesTenantsAt("a"), true)
+	s.check("a", checkIsRefused)
+	s.run(time.Second)
+	s.check("ab", core.ProbeResult{OK: true}) // another store has taken the address
+	s.run(time.Second)
+	s.want("may be dialed after a failure", s.node("a").Reachable, false)
+	s.want("the other may be dialed", s.node("b").Reachable, true)
+	s.want("status gives the cause", strings.Contains(s.poolStatus().Data.Withheld["a"], "kubernetes:app is out of date"), true)
+	s.do(pods("ab", "", ""))
+	s.passChecks()
+	s.want("may be dialed once it is confirmed", s.node("a").Reachable, true)
+}
+
+func TestOnlyAStoreWithANewAddressLosesItsConnections(t *testing.T) {
+	s := standalone(t, roomsConfig("ab", withShards("ab")))
+	a := s.node("a").Live
+	b := s.node("b").Live
+	moved := roomsConfig("ab", withShards("ab"))
+	moved.Pools[0].Intent.Nodes[0].Addr = "10.9.9.9:80"
+	s.do(Configured{moved})
+	s.want("the moved store keeps its counters", s.node("a").Live == a, false)
+	s.want("the other keeps them", s.node("b").Live == b, true)
+	rerouted := *moved
+	rerouted.TenantRoutes = map[core.PoolID]string{"fn": "other"}
+	s.do(Configured{&rerouted})
+	s.want("it keeps them with other routes", s.node("b").Live == b, false)
+}
+
+func withFrozenTable(p *core.Pool) {
+	withShards("")(p)
+	p.Intent.Frozen = true
+}
+
+// nodesOfTenants returns the node that each of some keys has, whatever its state.
+func (s *stage) nodesOfTenants() (ids []core.NodeID) {
+	t := s.pool().Table
+	for i := range 300 {
+		ids = append(ids, t.Roster[t.FirstHome(t.Hash.Sum(fmt.Append(nil, "org", i)))].ID)
+	}
+	return ids
+}
+
+func TestFrozenPoolKeepsEveryTenantInPlace(t *testing.T) {
+	s := standalone(t, roomsConfig("abc", withGrace))
+	s.passChecks()
+	began := s.nodesOfTenants()
+	held := &core.Config{Cluster: "test", Pools: []core.Pool{{ID: "fn", Held: true, Intent: core.Intent{Policy: core.Policy{Homes: 1}}}}}
+	for _, step := range []struct {
+		name string
+		cfg  *core.Config
+	}{
+		{"frozen", roomsConfig("abc", withFrozenTable)},
+		{"a node joins", roomsConfig("abcd", withFrozenTable)},
+		{"a node leaves", roomsConfig("bcd", withFrozenTable)},
+		{"the pool is held", held},
+		{"the node returns", roomsConfig("abcd", withFrozenTable)},
+	} {
+		s.do(Configured{step.cfg})
+		s.run(time.Minute)
+		s.want(step.name+": nodes of the tenants", s.nodesOfTenants(), began)
+		s.want(step.name+": kind", s.pool().Kind, core.KeepsData)
+	}
+	s.do(editsOf(core.PoolEdits{Holds: map[core.NodeID]core.Hold{"a": {Kind: core.Down}}}))
+	s.do(Configured{roomsConfig("abcde", withFrozenTable)})
+	s.want("nodes of the tenants while one is down", s.nodesOfTenants(), began)
 }

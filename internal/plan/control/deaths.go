@@ -149,10 +149,6 @@ func (w *World) clearReported() {
 func (w *World) agreeOnDeath(now mono.Time, p *pool, n *node) {
 	c := &w.cluster
 	key := nodeKey{p.conf.ID, n.conf.ID}
-	if n.wait == isAwaited {
-		w.judgeAwaited(now, p, n)
-		return
-	}
 	if p.joinsFailedPool(n) {
 		n.setDead(true)
 		return
@@ -232,7 +228,7 @@ func (c *clusterState) knowsPool(p *peer, pool core.PoolID) bool {
 	if p.state != (State{}) && p.state.Store != c.store {
 		return false
 	}
-	return p.member.ID == c.self.ID || (p.lists != nil && p.lists.hasPool(pool))
+	return p.member.ID == c.self.ID || (p.lists != nil && p.lists.pool(pool) != nil)
 }
 
 // frozen reports whether a failed node in a pool with owners keeps its keys, for at most freezeTimeout. That is the case if
@@ -313,7 +309,7 @@ func (w *World) probeTargets() []core.Target {
 		for _, n := range p.nodes {
 			if w.isProbed(p, n) {
 				targets = append(targets, core.Target{Pool: p.conf.ID, Node: n.conf.ID, Addr: n.probedAddr(p), Settings: p.conf.Health, StartedAt: n.startedAt,
-					OtherAddrs: p.otherAddrs(n)})
+					OtherAddrs: p.otherAddrs(n), Urgent: p.asksStores()})
 			}
 		}
 	}
@@ -330,7 +326,7 @@ func (w *World) isProbed(p *pool, n *node) bool {
 // The three are chosen among the balancers whose reports count here; otherwise the node might never be reported.
 func (w *World) shouldProbe(p *pool, n *node) bool {
 	c := &w.cluster
-	needsOwnResult := p.conf.Health.MustPass || p.awaitsCheck(n) || p.needsWitness
+	needsOwnResult := p.conf.Health.MustPass || p.asksStores() || p.awaitsCheck(n) || p.needsWitness
 	if len(c.balancers) <= probersPerNode || needsOwnResult {
 		return true
 	}

@@ -172,7 +172,7 @@ func TestStartingBalancerFetchesLeadersEditsFirst(t *testing.T) {
 	c.balancers[off] = me
 	c.gossip()
 	c.step(off, PeerMessage{leader.Member, leader.w.cluster.lastState})
-	c.step(off, PeerMessage{leader.Member, leader.w.cluster.ownLists(leader.w.cfg, nil)})
+	c.step(off, PeerMessage{leader.Member, leader.w.cluster.ownLists(leader.w.cfg, nil, nil)})
 	me.moved = 0
 	leader.moved = 0
 	c.step(off, Edited{&core.Edits{}})

@@ -326,13 +326,13 @@ func TestStateDoesNotMoveToANodeThatServesNobody(t *testing.T) {
 		"silent beside failing": {checkTimesOut, fails},
 		"hung beside failing":   {hangs, fails},
 	} {
-		s, owners := onPods(t, withTenants, withDefaultTimes)
+		s, owners := onPods(t, withGrace, withDefaultTimes)
 		s.do(pods("ab", "", ""))
 		s.run(time.Minute) // c leaves
 		began := owners()
 		play(s, checks[0], checks[1])
 		play(s, core.ProbeResult{OK: true}, core.ProbeResult{OK: true})
-		s.want(name+": owners of the tenants", owners(), began)
+		s.want(name+": owners of the rooms", owners(), began)
 	}
 }
 

@@ -60,17 +60,15 @@ func (w *World) pace(now mono.Time, p *pool) core.Pace {
 	default:
 		rate /= standbyPart * standby
 	}
-	return core.Pace{Rate: max(1, rate), Paused: paused}
+	return core.Pace{Rate: int32(max(1, rate)), Paused: paused}
 }
 
 // inMinority reports whether a pool has strict owners and the other side of a partition may be
-// routing its keys. For a pool that keeps data, it reports whether this balancer still lacks the pins.
+// routing its keys.
 func (w *World) inMinority(now mono.Time, p *pool) bool {
 	c := &w.cluster
 	switch {
-	case p.conf.KeepsData():
-		return c.lacksPins
-	case p.table.Policy.Owner != core.Strict || c.self.ID == "":
+	case p.conf.KeepsData(), p.table.Policy.Owner != core.Strict || c.self.ID == "":
 		return false
 	case c.manifest == nil:
 		return c.lacksFirstTables()

@@ -86,7 +86,7 @@ func TestMoveRateIsSharedByTheBalancersThatNeedIt(t *testing.T) {
 	for want, census := range map[int]core.Census{30: {Pool: "fn", Waiting: 1}, 300: {Pool: "other", Waiting: 1}} {
 		s.from("p", Groups{Pools: []core.Census{census}})
 		s.run(tickEvery)
-		s.want("rate if p has a client of pool "+string(census.Pool), s.pool().Pace.Rate, want)
+		s.want("rate if p has a client of pool "+string(census.Pool), int(s.pool().Pace.Rate), want)
 	}
 }
 

@@ -138,7 +138,7 @@ func (w *World) isQuietPool(p *pool) bool {
 		return false
 	}
 	return !p.needsUpdate() && len(p.allNodes) == len(p.nodes) &&
-		!slices.ContainsFunc(p.nodes, func(n *node) bool { return n.isPresent() && !w.isQuietNode(p, n) })
+		!slices.ContainsFunc(p.nodes, func(n *node) bool { return n.listed && !w.isQuietNode(p, n) })
 }
 
 func (p *pool) needsUpdate() bool { return p.stale || p.confirmed || p.facts == nil || p.urgent }

@@ -70,11 +70,6 @@ func (w *World) updateMinority(now mono.Time, p *pool, before *core.PoolView) {
 	}
 	switch refuses, refused := v.Minority && !v.AwaitsMajority, before.Minority && !before.AwaitsMajority; {
 	case refuses == refused:
-	case p.conf.KeepsData() && refuses:
-		w.log(slog.LevelWarn, "started without state: the keys of a pool that keeps data are refused until the other balancers have sent their pins",
-			slog.String("pool", string(p.conf.ID)))
-	case p.conf.KeepsData():
-		w.log(slog.LevelInfo, "the pins of the other balancers have arrived; keys are served again", slog.String("pool", string(p.conf.ID)))
 	case refused:
 		w.log(slog.LevelInfo, "keys with strict owners are served again", slog.String("pool", string(p.conf.ID)))
 	case c.lacksFirstTables():

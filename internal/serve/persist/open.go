@@ -121,13 +121,28 @@ func sharesListener(cfg *core.Config, owner string) bool {
 // ownDatabase returns the database path for a balancer that shares its state directory with
 // another.
 func ownDatabase(cfg *core.Config) string {
+	return filepath.Join(cfg.State, "roost"+ownSuffix(cfg)+".db")
+}
+
+// OwnName returns the name of a state file that two balancers must not share. The store must be open.
+func OwnName(cfg *core.Config, name string) string {
+	if len(cfg.Listeners) == 0 || !config.KeepsDefault(cfg) {
+		return name
+	}
+	if _, err := os.Stat(ownDatabase(cfg)); err != nil {
+		return name
+	}
+	return name + ownSuffix(cfg)
+}
+
+func ownSuffix(cfg *core.Config) string {
 	name := strings.Map(func(r rune) rune {
 		if strings.ContainsRune(":/[]", r) {
 			return '-'
 		}
 		return r
 	}, cfg.Listeners[0].Address)
-	return filepath.Join(cfg.State, "roost-"+strings.Trim(name, "-")+".db")
+	return "-" + strings.Trim(name, "-")
 }
 
 // Await waits until the shared database is reachable, unless there is a local copy to start from.

@@ -238,7 +238,7 @@ func (engine subject) TestGroupsConnectAtMoveRateAndAreReleasedByDrain(t *testin
 	const clients, rate = 10, 40
 	engine.inFleets(t, func(s *Setup) {
 		s.Pool.Moves.LimitsNew = true
-		s.Pace.Rate = rate
+		s.Pace.Rate = int32(rate)
 	}, func(t *testing.T, f fleet) {
 		began := time.Now()
 		var all []*groupMember

@@ -24,7 +24,7 @@ func RouteBy(t testing.TB, key string) *core.Route {
 func useOwners(set *Setup, rate int) {
 	set.Policy = core.Policy{Homes: 1, WalkFloor: 1 << 20, Owner: core.Available, HoldFor: time.Minute}
 	set.Pool.Moves.Rate = rate
-	set.Pace.Rate = rate
+	set.Pace.Rate = int32(rate)
 }
 
 // SetOwner publishes a table in which the keys belong to node ref.

@@ -282,7 +282,7 @@ func TestAHandshakeWithANodeDoesNotWaitForThoseOfClients(t *testing.T) {
 	}
 }
 
-func TestRequestsWaitWhileAMajorityIsAwaited(t *testing.T) {
+func TestRequestsWaitWhileAMajorityIsAbsent(t *testing.T) {
 	for name, change := range map[string]func(*setup){"HTTP": nil, "TCP": serveTCP} {
 		s := newTestLoop(t, change, oneNode)
 		setAwaits := func(awaits bool) {

@@ -22,6 +22,7 @@ type longList struct {
 
 	examined int       // index of the connection that endSilentConns has examined last
 	replaced mono.Time // Live.Replaced, if evictReplaced has seen all of conns
+	tenants  tenantCheck
 }
 
 // trackLong adds a long connection to the list of its node.
@@ -42,6 +43,7 @@ func (l *loop) trackLong(node *conn, pool core.PoolID) {
 	if len(list.keys) > 0 {
 		list.keys = append(list.keys, 0)
 	}
+	l.noteTenant(node, list)
 }
 
 // untrackLong removes a long connection from its list. It does nothing for one that ended before it

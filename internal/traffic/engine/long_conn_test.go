@@ -26,7 +26,7 @@ func newOwnerLoop(t *testing.T, change func(*setup)) ownerLoop {
 	}, oneNode, "192.0.2.12:80")}
 	s.change(func(v *core.PoolView) {
 		v.Table.Policy.Owner = core.Available
-		v.Pace.Rate = v.Settings.Moves.Rate
+		v.Pace.Rate = int32(v.Settings.Moves.Rate)
 	})
 	return s
 }

@@ -8,8 +8,8 @@ import (
 	"roost/internal/traffic/protocol/redirect"
 )
 
-// In a pool with moves enabled, an event stream or streaming gRPC call is a long connection
-// (long_conn.go) and moves together with the other connections of its key.
+// In a pool with moves enabled or with data, an event stream or streaming gRPC call is a long connection
+// (long_conn.go), and leaves its node together with the other connections of its key.
 //
 //	followResponse     the response head has arrived; track an event stream immediately
 //	checkResponses     periodically track gRPC calls that stay open, and end overdue moves
@@ -44,7 +44,8 @@ const (
 // followResponse starts tracking a streaming response. It is called before the response head is
 // forwarded, with the head's text.
 func (l *loop) followResponse(ex *exchange, head string) {
-	if ex.Settings().Moves.Rate == 0 || ex.InSubrequest() {
+	followsKey := ex.Settings().Moves.Rate > 0 || ex.Settings().Keeps == core.KeepsData
+	if !followsKey || ex.InSubrequest() {
 		return
 	}
 	switch ex.FollowStream(&ex.res, head) {

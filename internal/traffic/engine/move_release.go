@@ -86,7 +86,9 @@ func (e *Engine) warnOfFastRelease(limit, span time.Duration, atOnce bool) {
 	}
 }
 
-func releaseRate(pool *core.PoolView) int { return cmp.Or(pool.Pace.Rate, pool.Settings.Moves.Rate) }
+func releaseRate(pool *core.PoolView) int {
+	return cmp.Or(int(pool.Pace.Rate), pool.Settings.Moves.Rate)
+}
 
 // releaseTime estimates how long it takes to disconnect a node's clients. It includes in-flight
 // requests, because streamed responses are counted there.

@@ -128,7 +128,7 @@ func (s stray) mustMove(pool *core.PoolView, node *conn) (owner, paced core.Node
 // moves that the leader cannot split into steps: a key with many connections, a removed node, or a
 // healed partition.
 func mayMoveTo(node *core.Live, pool *core.PoolView, now mono.Time) bool {
-	p := newPacer(&node.NextMove, max(1, pool.Pace.Rate))
+	p := newPacer(&node.NextMove, max(1, int(pool.Pace.Rate)))
 	p.early = p.interval * time.Duration(pool.Settings.Moves.Rate) / 2
 	return p.take(now)
 }

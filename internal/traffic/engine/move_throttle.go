@@ -192,21 +192,21 @@ func (b *backlog) Pop() any {
 // true if the client must wait or has been closed.
 func (l *loop) throttleTCP(t *tunnel) bool {
 	tcp := t.session
-	if !tcp.settings.Moves.LimitsNew || l.throttle.admit(&tcp.dialing, tcp.Pool.Pace.Rate, l.now) {
+	if !tcp.settings.Moves.LimitsNew || l.throttle.admit(&tcp.dialing, int(tcp.Pool.Pace.Rate), l.now) {
 		return false
 	}
 	tcp.Withdraw()
-	l.joinBacklog(&tcp.dialing, tcp.Pool.Pace.Rate)
+	l.joinBacklog(&tcp.dialing, int(tcp.Pool.Pace.Rate))
 	return true
 }
 
 func (l *loop) throttleExchange(ex *exchange, input []byte) bool {
-	if !ex.Settings().Moves.LimitsNew || !ex.AsksUpgrade() || l.throttle.admit(ex.ownDial(), ex.Pool.Pace.Rate, l.now) {
+	if !ex.Settings().Moves.LimitsNew || !ex.AsksUpgrade() || l.throttle.admit(ex.ownDial(), int(ex.Pool.Pace.Rate), l.now) {
 		return false
 	}
 	l.saveInput(ex.client, input)
 	ex.Withdraw()
-	l.joinBacklog(&ex.dialing, ex.Pool.Pace.Rate)
+	l.joinBacklog(&ex.dialing, int(ex.Pool.Pace.Rate))
 	return true
 }
 

@@ -28,7 +28,7 @@ func newStormLoop(t *testing.T, change func(*setup), moves core.MoveSettings) st
 	s.changePool(func(p *core.PoolView) {
 		p.Table.Policy.Owner = core.Available
 		p.Table.Policy.HoldFor = 3 * time.Second
-		p.Settings.Moves, p.Pace.Rate, p.Settings.HeadTimeout = moves, moves.Rate, time.Minute
+		p.Settings.Moves, p.Pace.Rate, p.Settings.HeadTimeout = moves, int32(moves.Rate), time.Minute
 	})
 	dial := s.kernel.onDial
 	s.kernel.onDial = func(addr string) *fakeFD {

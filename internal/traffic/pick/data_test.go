@@ -35,12 +35,15 @@ func TestKeyWithDataUsesNoNodeButItsShard(t *testing.T) {
 		own, other      []string
 		holdFor         time.Duration
 		refuseUnhealthy bool
-		minority        bool
+		isDisputed      bool
 		why             core.Why
 		obstacle        core.Obstacle
 	}{
 		{name: "healthy", why: core.WhyHome},
-		{name: "balancer may lack pins", minority: true, obstacle: core.OwnerUnreachable},
+		{name: "a peer has another layout", isDisputed: true, obstacle: core.LayoutsDiffer},
+		{name: "shard declines", own: []string{"declines"}, holdFor: time.Second, obstacle: core.OwnerUndecided},
+		{name: "all decline", own: []string{"ejected", "dead", "declines"}, other: []string{"ejected", "dead"}, obstacle: core.OwnerUnreachable},
+		{name: "shard is dead, but connects", own: []string{"ejected", "dead", "connects"}, holdFor: time.Second, why: core.WhyLastResort},
 		{name: "shard is dead", own: []string{"ejected", "dead"}, obstacle: core.OwnerUnreachable},
 		{name: "shard is dead, with hold_for", own: []string{"ejected", "dead"}, holdFor: time.Second, obstacle: core.OwnerUndecided},
 		{name: "all are dead", own: []string{"ejected", "dead"}, other: []string{"ejected", "dead"}, why: core.WhyLastResort},
@@ -54,7 +57,9 @@ func TestKeyWithDataUsesNoNodeButItsShard(t *testing.T) {
 			setState(p, own, c.own...)
 			setState(p, other, c.other...)
 			p.Settings.RefuseUnhealthy = c.refuseUnhealthy
-			p.Minority = c.minority
+			if c.isDisputed {
+				p.Rival = &core.Rival{}
+			}
 			if c.obstacle != core.NoObstacle {
 				refused(t, p, k, &pick.Request{}, c.obstacle)
 				return

@@ -27,6 +27,10 @@ func setState(p *core.PoolView, ref core.NodeRef, states ...string) {
 			n.Via = &core.RelayPath{Member: "lb2"}
 		case "in backoff":
 			n.Live.BackoffUntil.Store(now + 1)
+		case "declines":
+			n.Declines = true
+		case "connects":
+			n.Connects = true
 		case "in grace":
 			n.InGrace = true
 		case "draining":

@@ -655,7 +655,7 @@ func TestInFlightCountersReturnToZero(t *testing.T) {
 	}
 }
 
-func TestOwnerWithoutAnAddressIsAwaited(t *testing.T) {
+func TestOwnerWithoutAnAddressIsAbsent(t *testing.T) {
 	p := pool(t, core.Policy{Homes: 1, Owner: core.Available, HoldFor: 3 * time.Second}, equal(2)...)
 	k := key("room")
 	owner := order(p, k)[0]

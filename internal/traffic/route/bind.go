@@ -74,3 +74,10 @@ func (b *binder) rules(rules []core.HeaderRule) []core.HeaderRule {
 	}
 	return rules
 }
+
+// Index builds the indexes of a listener's routes.
+func Index(l *core.Listener) {
+	l.ByHost = IndexHosts(l.Routes)
+	l.ByPath = IndexPaths(l.Routes)
+	l.ByValue = IndexValues(l.Routes)
+}

@@ -19,7 +19,7 @@ func (o *observer) checkMove(t *try) {
 }
 
 func (o *observer) mayMove(u *user, from, to *process) bool {
-	if o.Scene.Kind == scene.Tenants { // their data is on disk, and their grace outlasts the scene
+	if o.Scene.Kind == scene.Tenants { // their grace outlasts the scene
 		return from.node.leaving
 	}
 	forfeitedAt := o.historyOf(from.node).forfeitedAt

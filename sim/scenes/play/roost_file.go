@@ -24,7 +24,7 @@ func roostFile(s *scene.Scene, listen, nodes string) string {
 	case s.Kind == scene.Rooms:
 		pool = append(pool, "keeps: rooms")
 	case s.Kind == scene.Tenants:
-		pool = append(pool, "keeps: rooms", "moves: { when: idle, remember: 8760h, grace: 1h }")
+		pool = append(pool, "keeps: rooms", "moves: { when: idle, remember: 23h, grace: 1h }")
 	case s.Keys == 0:
 		route = "key: none"
 	default:

@@ -23,7 +23,7 @@ const (
 	Session       Kind = "session"       // a session with an ID that the client chooses
 	Conversations Kind = "conversations" // the earlier turns of a conversation
 	Rooms         Kind = "rooms"         // a room in memory, whose members keep a connection open
-	Tenants       Kind = "tenants"       // data on disk
+	Tenants       Kind = "tenants"       // rooms that move only when idle, and wait an hour for a failed node
 )
 
 // Kinds returns all kinds.

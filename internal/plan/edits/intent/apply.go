@@ -143,7 +143,7 @@ func (a *applier) addNode(n core.Node) (bool, error) {
 	case found:
 		return false, a.nodeExists(&a.edits.Nodes[mine], &n, "the API")
 	}
-	if have := a.node(n.ID); have != nil && !have.IsAwaited() {
+	if have := a.node(n.ID); have != nil && !have.IsAbsent() {
 		if sameNode(have, &n) {
 			// The node already exists as requested. A second listing would outlive its removal from
 			// the configuration.
@@ -192,14 +192,9 @@ func (a *applier) removeNode(id core.NodeID) (bool, error) {
 		return false, refuse(core.CodeListedElsewhere, "node %s of pool %s is listed by %s; remove it there, or disable it: roost nodes down%s %s", quoted(string(id)),
 			quoted(string(a.pool.ID)), sourceName(other), a.flag, id)
 	}
-	switch n := a.node(id); {
-	case n == nil || !n.IsAwaited():
-	case a.conf.KeepsData():
+	if n := a.node(id); n != nil && n.IsAbsent() {
 		return false, refuse(core.CodeListedElsewhere, "node %s of pool %s is already absent; it is shown while shards or a pin names it",
 			quoted(string(id)), quoted(string(a.pool.ID)))
-	default:
-		return false, refuse(core.CodeListedElsewhere, "the groups of node %s in pool %s wait for its return; to end the wait: roost nodes down%s %s",
-			quoted(string(id)), quoted(string(a.pool.ID)), a.flag, id)
 	}
 	if !found {
 		return false, a.noNode(id)
@@ -271,7 +266,7 @@ func (a *applier) isLastAvailable(id core.NodeID) bool {
 	healthy := !slices.Contains(a.starting, id)
 	open := func(n *core.Node) bool {
 		isWorse := healthy && slices.Contains(a.starting, n.ID)
-		return core.AdminStateOf(n.Holds) < core.AdminDraining && !isWorse && !n.IsAwaited()
+		return core.AdminStateOf(n.Holds) < core.AdminDraining && !isWorse && !n.IsAbsent()
 	}
 	for i := range a.pool.Intent.Nodes {
 		if n := &a.pool.Intent.Nodes[i]; n.ID != id && open(n) {

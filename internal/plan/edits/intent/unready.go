@@ -10,7 +10,7 @@ import (
 
 // A registry also lists nodes that are not ready:
 //
-//	not ready                  only shown, unless it is awaited
+//	not ready                  only shown
 //	terminating, serving       drains; takes all traffic while the pool has no open node
 //	terminating, not serving   drains in a pool with owners, so that its rooms can end; otherwise only shown
 
@@ -43,7 +43,7 @@ func terminatingNodes(l *core.Listing, conf *core.Pool) (all []listedNode) {
 // useTerminatingNodes reopens the terminating nodes that still serve, if no other node is open.
 func (m *merger) useTerminatingNodes(listed []core.Listing) {
 	nodes := m.pool.Intent.Nodes
-	if slices.ContainsFunc(nodes, func(n core.Node) bool { return len(n.Holds) == 0 && !n.IsAwaited() }) {
+	if slices.ContainsFunc(nodes, func(n core.Node) bool { return len(n.Holds) == 0 && !n.IsAbsent() }) {
 		return
 	}
 	serving := map[string]bool{}
@@ -78,18 +78,4 @@ func (m *merger) describeListings(listed []core.Listing) {
 		return cmp.Or(cmp.Compare(a.Node.ID, b.Node.ID), compareSources(a.Node.Sources[0], b.Node.Sources[0]))
 	})
 	p.Unready = slices.CompactFunc(p.Unready, func(a, b core.UnreadyNode) bool { return a.Node.ID == b.Node.ID })
-}
-
-// addAwaited adds the nodes that no source offers, but whose groups wait for their return. They then keep their slots and pins,
-// and an operator can take them down.
-func (m *merger) addAwaited(listed []core.Listing) {
-	in := &m.pool.Intent
-	for i := range listed {
-		for _, n := range listed[i].Awaited {
-			if m.node(n.ID) == nil && len(in.Nodes) < core.MaxNodes {
-				m.indexOf[n.ID] = len(in.Nodes)
-				in.Nodes = append(in.Nodes, n)
-			}
-		}
-	}
 }

@@ -39,6 +39,9 @@ type connectionError struct{ error }
 
 func (e connectionError) Unwrap() error { return e.error }
 
+// declinedError is the failure of a probe to which the node has responded that it cannot serve.
+type declinedError struct{ error }
+
 // attempt probes t on one connection, with exactly t's settings.
 //
 // Each probe opens a new connection, to test whether the node still accepts connections as a new
@@ -162,6 +165,9 @@ func judgeResponse(ctx context.Context, t *core.Target, req *http.Request, res *
 		}
 		if res.StatusCode == http.StatusBadRequest {
 			return 0, badRequestError{err}
+		}
+		if res.StatusCode >= http.StatusInternalServerError {
+			return 0, declinedError{err}
 		}
 		return 0, err
 	}

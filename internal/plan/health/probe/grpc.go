@@ -67,7 +67,7 @@ func checkHealthAnswer(req *http.Request, res *http.Response, body []byte) error
 	// After the 5-byte message prefix, a HealthCheckResponse has the status as field 1. The value 1
 	// is SERVING, and 0 is omitted.
 	if len(body) < 5 || !bytes.Equal(body[5:], []byte{1 << 3, 1}) {
-		return errors.New("the server reports that it is not serving")
+		return declinedError{errors.New("the server reports that it is not serving")}
 	}
 	return nil
 }

@@ -39,7 +39,7 @@ type Timing struct {
 // First returns the time until the first probe of a target. It must be called first.
 func (t *Timing) First(target *core.Target, random float64) time.Duration {
 	t.interval = max(target.Settings.Interval, minInterval)
-	if target.StartedAt != 0 || target.Settings.MustPass {
+	if target.StartedAt != 0 || target.Settings.MustPass || target.Urgent {
 		return 0 // traffic waits for the result
 	}
 	return time.Duration(random * float64(min(t.interval, firstProbeWithin)))

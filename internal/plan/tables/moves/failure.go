@@ -11,9 +11,8 @@ import (
 //
 //  1. Each occupied slot and each moved group gets its current owner as its first home, if that node is open in the
 //     next table. A node that recovers or joins thus gets groups only in steps.
-//  2. In a pool that stores data, a slot that has not been used since its node failed stays with that node.
-//  3. If no node serves, the failures are ignored.
-//  4. If the hash function changes, no group can be kept.
+//  2. If no node serves, the failures are ignored.
+//  3. If the hash function changes, no group can be kept.
 
 // Keep returns the step that keeps groups on their current nodes in next, a table built from the
 // observed one. Only empty slots therefore go to a new node immediately. If next is the observed
@@ -34,9 +33,6 @@ func (p *Planner) Keep(next *core.Table) Step {
 	}
 	halvings := next.SlotBits - t.SlotBits
 	p.eachOccupied(dead, func(u *unit, n *node) {
-		if listed := p.listedOwner(u); p.pool.Settings.StoresData() && listed != nil && u.usedAt <= listed.servedAt {
-			n = listed // it has written nothing at the successor
-		}
 		mayLoseThemToo := next == t && n.Absent
 		if mayLoseThemToo {
 			return

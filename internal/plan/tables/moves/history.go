@@ -52,8 +52,7 @@ func (p *Planner) lastUse(k core.KeyHash) (at mono.Time, remembered bool) {
 }
 
 // rememberSlots adds the slots of all remembered ranges to p.used. The range of a key with an
-// exception does not occupy its slot, because that key is placed elsewhere. In a pool that stores
-// data, the range occupies its slot anyway, because another tenant may have the same range.
+// exception does not occupy its slot, because that key is placed elsewhere.
 func (p *Planner) rememberSlots() {
 	t := p.pool.Table
 	elsewhere := map[core.KeyRange]bool{}
@@ -73,7 +72,7 @@ func (p *Planner) rememberSlots() {
 			if u.owner == nil {
 				p.used = append(p.used, slot)
 			}
-			if !elsewhere[s.index] || p.pool.Settings.StoresData() {
+			if !elsewhere[s.index] {
 				u.remembered = true
 				u.usedAt = max(u.usedAt, s.at)
 				u.hasSleeper = u.hasSleeper || (fine && s.at < p.now)

@@ -28,6 +28,9 @@ func placeExceptions(t, prev *core.Table, pins []core.PinIntent) error {
 		for _, p := range prev.Pages {
 			for _, ex := range p.Exceptions {
 				if ex.Cause != core.Pin {
+					if t.IsFrozen() {
+						ex.Homes = []core.NodeRef{prev.HomeWithoutPin(ex.Key)}
+					}
 					placed[ex.Key] = ex
 				}
 			}

@@ -36,6 +36,7 @@ type Input struct {
 	Nodes  []core.Node
 	Pins   []core.PinIntent
 	Shards []core.NodeID // the nodes that get slots in a pool that keeps data, sorted; required with core.ShardHash (shards.go)
+	Frozen bool          // the previous table, whose Holders must be Shards, gives the homes (frozen.go)
 
 	Handover  *Handover // may be nil; ignored in a pool with owners, whose groups move in steps
 	KeepSlots bool      // no slot moves unless a node's weight has changed
@@ -122,10 +123,15 @@ func (ws *Workspace) build(prev *core.Table, in *Input) (*core.Table, error) {
 	if err := check(in); err != nil {
 		return nil, err
 	}
-	if in.Hash == core.ShardHash() {
-		if err := adaptToShards(in); err != nil {
-			return nil, err
-		}
+	var err error
+	switch {
+	case in.Hash == core.ShardHash():
+		err = adaptToShards(in)
+	case in.Frozen:
+		err = adaptToFrozen(prev, in)
+	}
+	if err != nil {
+		return nil, err
 	}
 	roster, changed, err := buildRoster(prev, in)
 	if err != nil {
@@ -143,6 +149,8 @@ func (ws *Workspace) build(prev *core.Table, in *Input) (*core.Table, error) {
 		t.Epoch = prev.Epoch
 	}
 	switch {
+	case t.IsFrozen():
+		t.SlotBits = prev.SlotBits
 	case t.PlacesByName():
 		t.SlotBits = byNameSlotBits
 	case prev != nil && !prev.PlacesByName():
@@ -151,6 +159,8 @@ func (ws *Workspace) build(prev *core.Table, in *Input) (*core.Table, error) {
 	d := ws.newDraft(t)
 	pins := in.Pins
 	switch {
+	case t.IsFrozen():
+		d.keepHomes(prev, changed)
 	case t.Sharded:
 		d.rankShards(prev, changed, in.Shards)
 	case t.PlacesByName():
@@ -209,7 +219,7 @@ func slotBits(nodes int) uint8 {
 
 // setRing derives the fields Sharded, Ring and Stride of t from its hash and its roster.
 func setRing(t *core.Table) {
-	t.Sharded = t.Hash == core.ShardHash()
+	t.Sharded = t.Hash == core.ShardHash() || t.IsFrozen()
 	if t.PlacesByName() {
 		t.Ring = new(sortedByName(t.Roster))
 	}

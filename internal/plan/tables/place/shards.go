@@ -45,10 +45,8 @@ func adaptToShards(in *Input) error {
 // rankShards sets the rows of a sharded table. changed lists the nodes whose weight has changed since prev.
 // prev may be nil: reusing its rows saves time, but does not affect the result.
 func (d *draft) rankShards(prev *core.Table, changed []core.NodeRef, shards []core.NodeID) {
-	if prev != nil && len(changed) == 0 && slices.Equal(prev.Shards(), shards) {
-		for slot := range d.rows {
-			d.rows[slot] = *prev.Row(uint32(slot))
-		}
+	if prev != nil && prev.Hash == core.ShardHash() && len(changed) == 0 && slices.Equal(prev.Shards(), shards) {
+		d.copyRows(prev)
 		return
 	}
 	spare := make([]bool, len(d.roster))
@@ -66,4 +64,19 @@ func (d *draft) rankShards(prev *core.Table, changed []core.NodeRef, shards []co
 			d.best(uint32(slot), row[:1], isSpare)
 		}
 	}
+}
+
+func (d *draft) copyRows(from *core.Table) {
+	for slot := range d.rows {
+		d.rows[slot] = *from.Row(uint32(slot))
+	}
+}
+
+// ShardTable returns the table of a pool that has only the given shards, which must be sorted.
+func ShardTable(shards []core.NodeID) (*core.Table, error) {
+	in := Input{Hash: core.ShardHash(), Policy: core.Policy{Homes: 1, Owner: core.Available}, Shards: shards}
+	for _, id := range shards {
+		in.Nodes = append(in.Nodes, core.Node{ID: id, Weight: core.WeightOne})
+	}
+	return Build(nil, in)
 }

@@ -37,13 +37,13 @@ type Proxy struct {
 // Settings returns generous limits, so that tests do not hit a limit by accident.
 func Settings() (core.ListenerSettings, core.PoolSettings) {
 	return core.ListenerSettings{
-			MaxConns: 1000, MaxHead: 32 << 10, MaxFields: 100, HeadTimeout: LongTimeout, IdleTimeout: LongTimeout,
-			BodyTimeout: LongTimeout, SendTimeout: LongTimeout, Via: "roost", HTTP2: true,
-			Upgrades: []string{"websocket"},
-		}, core.PoolSettings{
-			ConnectTimeout: LongTimeout, HeadTimeout: LongTimeout, BodyTimeout: LongTimeout, MaxTries: 3,
-			QueueLen: 10, QueueTimeout: LongTimeout, IdleConns: 32, IdleTimeout: LongTimeout, ReplayBody: 64 << 10,
-		}
+		MaxConns: 1000, MaxHead: 32 << 10, MaxFields: 100, HeadTimeout: LongTimeout, IdleTimeout: LongTimeout,
+		BodyTimeout: LongTimeout, SendTimeout: LongTimeout, Via: "roost", HTTP2: true,
+		Upgrades: []string{"websocket"},
+	}, core.PoolSettings{
+		ConnectTimeout: LongTimeout, HeadTimeout: LongTimeout, BodyTimeout: LongTimeout, MaxTries: 3,
+		QueueLen: 10, QueueTimeout: LongTimeout, IdleConns: 32, IdleTimeout: LongTimeout, ReplayBody: 64 << 10,
+	}
 }
 
 // Setup holds the settings that a test may change.

@@ -1,0 +1,129 @@
+package serve
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+
+	"roost/internal/config/layout"
+	"roost/internal/core"
+	"roost/internal/machine/atomicfile"
+	"roost/internal/serve/persist"
+)
+
+// layouts holds the accepted layouts of the pools that keep data; see package layout. changeLock guards its fields, except held.
+type layouts struct {
+	accepted *layout.Set
+	file     atomicfile.State
+
+	// After a start with departures, control gets served in place of mistaken, until a reload succeeds.
+	mistaken, served *core.Config
+	held             atomic.Pointer[[]core.HeldPool]
+}
+
+// openLayouts compares cfg with the layouts that the previous process has accepted. A departure fails an upgrade, and
+// holds its pool at a start. inherited is nil unless a running process has handed its layouts over.
+func (b *Balancer) openLayouts(cfg *core.Config, stored []*core.Table, inherited []byte) error {
+	l := &b.layouts
+	l.file = atomicfile.State{Name: persist.OwnName(cfg, "layouts"), Backlog: b.unsaved, Log: b.log,
+		LoadFailed: "cannot read the accepted layouts; comparing the pools that keep data only with their stored tables",
+		SaveFailed: "cannot save the accepted layouts"}
+	if b.o.Load != nil && !b.o.FromFlags { // flags define no such pool, and are no mistake in its file
+		l.file.Dir = cfg.State
+	}
+	var accepted layout.Set
+	switch {
+	case b.o.Parent == nil:
+		accepted, _ = atomicfile.LoadJSON[layout.Set](&l.file)
+	case inherited != nil: // a process without layouts may have confirmed changes since the file was written
+		if err := json.Unmarshal(inherited, &accepted); err != nil {
+			return fmt.Errorf("read the layouts of the running process: %w", err)
+		}
+	}
+	byPool := make(map[core.PoolID]*core.Table, len(stored))
+	for _, t := range stored {
+		byPool[t.Pool] = t
+	}
+	tables := func(id core.PoolID) *core.Table { return byPool[id] }
+	l.accepted = accepted.WithTables(cfg, tables)
+	departures := l.accepted.Departures(layout.Of(cfg, b.ledger.Edits()), b.ledger.Edits(), tables)
+	if len(departures) > 0 && b.o.Parent != nil {
+		return refuseUpgrade(departures[0].Text)
+	}
+	served := cfg
+	if len(departures) > 0 {
+		served = l.accepted.Hold(cfg, departures)
+		l.mistaken = cfg
+		l.served = served
+	}
+	if mistakes := unfreezable(served, tables); len(mistakes) > 0 {
+		return errors.New(mistakes[0].Message + "; " + mistakes[0].Fix)
+	}
+	b.holdPools(departures)
+	l.accepted = l.accepted.Accept(layout.Of(cfg, b.ledger.Edits()), departures)
+	return nil
+}
+
+func (b *Balancer) holdPools(departures []layout.Departure) {
+	var held []core.HeldPool
+	for _, d := range departures {
+		b.log.Error("the tenants of a pool are refused, because the file differs from the accepted one", "pool", string(d.Pool), "change", d.Text,
+			"fix", "correct the file, or confirm it with 'roost reload --remap'")
+		if len(held) == 0 || held[len(held)-1].Pool != d.Pool {
+			held = append(held, core.HeldPool{Pool: d.Pool})
+		}
+		held[len(held)-1].Changes = append(held[len(held)-1].Changes, d.Text)
+	}
+	b.layouts.held.Store(&held)
+}
+
+// unfreezable returns an error for each frozen pool of cfg whose tenants no table shows.
+func unfreezable(cfg *core.Config, tables layout.Tables) (mistakes []core.Mistake) {
+	for i := range cfg.Pools {
+		if p := &cfg.Pools[i]; p.Intent.Frozen && !tables(p.ID).CanFreeze() {
+			mistakes = append(mistakes, poolMistake(cfg, p.ID, "moves", codeUnusable,
+				fmt.Sprintf("pool %s has rooms that move only when idle and are remembered for a day or more, which can lose stored data, and it has no stored table to freeze", p.ID),
+				"write keeps: data and shards in place of keeps and moves, or restore the state directory; if the nodes store nothing, write a remember below 24h"))
+		}
+	}
+	return mistakes
+}
+
+// toServe returns the configuration that control gets for cfg.
+func (l *layouts) toServe(cfg *core.Config) *core.Config {
+	if cfg == l.mistaken {
+		return l.served
+	}
+	return cfg
+}
+
+// acceptLayouts records that a reload has applied cfg.
+func (b *Balancer) acceptLayouts(cfg *core.Config) {
+	l := &b.layouts
+	l.accepted = l.accepted.Accept(layout.Of(cfg, b.ledger.Edits()), nil)
+	l.mistaken = nil
+	l.served = nil
+	for _, p := range *l.held.Swap(new([]core.HeldPool)) {
+		b.log.Info("the tenants of a pool are no longer refused", "pool", string(p.Pool))
+	}
+	l.save()
+}
+
+// save stores the accepted layouts for the next start. Without a pool that keeps data, there is no file.
+func (l *layouts) save() {
+	switch {
+	case l.file.Dir == "":
+	case len(l.accepted.Pools) > 0:
+		l.file.SaveJSON(l.accepted)
+	default:
+		l.file.Remove() // usually there is none
+	}
+}
+
+func (l *layouts) describe(s *core.Status) {
+	if held := l.held.Load(); held != nil {
+		s.HeldPools = slices.Clone(*held)
+	}
+}
