@@ -100,6 +100,7 @@ type Engine struct {
 	descriptors  descriptorBudget
 	heldBodies   atomic.Int64 // bytes that count against Options.BodyMemory
 	largeBuffers atomic.Int64 // sockets; see http_large_buffer.go
+	cancels      atomic.Int64 // requests in progress; see tunnel_postgres_cancel.go
 
 	transfersTight, transfersFull atomic.Bool // see transfer_memory.go
 
