@@ -1,6 +1,6 @@
 module roost
 
-go 1.27.0
+go 1.27.5
 
 require (
 	github.com/coder/websocket v1.8.17

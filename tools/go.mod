@@ -1,6 +1,6 @@
 module roost/tools
 
-go 1.27.0
+go 1.27.5
 
 tool (
 	github.com/summerwind/h2spec/cmd/h2spec

@@ -1,6 +1,6 @@
 module roost/packaging/release
 
-go 1.27.0
+go 1.27.5
 
 require (
 	github.com/CycloneDX/cyclonedx-go v0.12.0

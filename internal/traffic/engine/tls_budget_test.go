@@ -34,6 +34,9 @@ func TestAnIdleTLSConnectionIsSmall(t *testing.T) {
 		}, func(d *tlsProxy, _ *core.Snapshot) { d.conf.MinVersion = tls.VersionTLS13 })
 		conf := d.client()
 		conf.DynamicRecordSizingDisabled = true
+		// Two buffers keep the size of the ClientHello, and the budget is for one of about 1,500 bytes. Go's default is larger.
+		conf.MinVersion = tls.VersionTLS13
+		conf.CurvePreferences = []tls.CurveID{tls.X25519MLKEM768}
 		connect := func() {
 			s := d.handshake(d.dial(), conf)
 			fmt.Fprintf(s, "POST / HTTP/1.1\r\nHost: h\r\nContent-Length: %d\r\n\r\n", x.body)
