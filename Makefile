@@ -120,8 +120,8 @@ properties: ## the property tests with a fresh seed, which the other suites keep
 	$(GO) run ./testrun -seed $(SEED) $(ARGS) properties
 
 .PHONY: sim
-sim: properties ## make properties, and 10,000 simulated histories each of clusters, pairs, replacements, short lives, outages of nodes and stores, stored data, and devices: over 30 minutes on two cores; SEEDS=n sets the number
-	$(GO) test -count=1 -timeout 0 -run '^Test(Seeds|Groups|Replacements|ShortLives|Outages|StoreOutages|Pairs|Data)$$' ./sim -args -seeds $(SEEDS)
+sim: properties ## make properties, and 10,000 simulated histories each of clusters, pairs, replacements, short lives, outages of nodes and stores, stored data, moves of tenants, and devices: over 30 minutes on two cores; SEEDS=n sets the number
+	$(GO) test -count=1 -timeout 0 -run '^Test(Seeds|Groups|Replacements|ShortLives|Outages|StoreOutages|Pairs|Data|TenantMoves)$$' ./sim -args -seeds $(SEEDS)
 	$(GO) test -count=1 -v -run '^TestDevices$$' ./sim/rollouts -args -groups 500000
 
 .PHONY: scenes

@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"roost/internal/format/human"
@@ -57,6 +58,7 @@ func growthCases() []Case {
 		grow("keys", "keys in their route's list", 1, 8, (*growthConfig).addKeys),
 		grow("groups", "lines in another route's file of groups", 10_000, 100_000, (*growthConfig).addGroups),
 		grow("pins", "pins of other keys in their pool", 10, 10_000, (*growthConfig).addPins),
+		grow("tenants", "listed tenants in their pool of data, which hashes them without a list", 0, 1_000_000, (*growthConfig).addTenants),
 		grow("nodes", "nodes in their pool", 10, 1000, (*growthConfig).addNodes),
 		pools,
 		grow("listeners", "listeners", 3, 100, (*growthConfig).addListeners),
@@ -149,6 +151,26 @@ func (c *growthConfig) addGroups(n int) {
 
 func (c *growthConfig) addPins(n int) {
 	c.pool = []string{"pins: " + flowMap(numbered(n, "tenant-#: { homes: 2 }"))}
+}
+
+// addTenants makes the pool keep data. With n above 0, a tenants file replaces its shards, and lists the keys of the load and the checks.
+func (c *growthConfig) addTenants(n int) {
+	var names []string
+	for i, port := range c.setup.nodes {
+		names = append(names, fmt.Sprint("n", i))
+		c.nodes[i] = fmt.Sprintf(`"n%d=127.0.0.1:%d"`, i, port)
+	}
+	c.pool = []string{"keeps: data, shards: " + flowList(names)}
+	if n == 0 {
+		return
+	}
+	var lines strings.Builder
+	for i, tenant := range slices.Concat(numbered(n, "user-#"), numbered(64, "key-#"), []string{"up", "body", "seen"}) {
+		lines.WriteString(tenant + "," + names[i%len(names)] + "\n")
+	}
+	path := filepath.Join(c.dir, "tenants.csv")
+	c.files[path] = lines.String()
+	c.pool = []string{fmt.Sprintf("keeps: data, tenants: %q", path)}
 }
 
 // idleNode returns a distinct loopback address for a node that gets no requests.

@@ -146,6 +146,7 @@ func manualFiles(t *testing.T) files {
 		"balancer.key":     secret,
 		"pay.token":        secret,
 		"meters.csv":       []byte("M-0001,acme\n"),
+		"tenants.csv":      []byte("acme,a\n"),
 		"maintenance.html": []byte("<p>Back soon"),
 		"robots.txt":       []byte("User-agent: *\n"),
 		"caddy.tmpl":       []byte("# generated\n"),

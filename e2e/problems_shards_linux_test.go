@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -69,4 +70,31 @@ func freezeWithAPinByCommand(t *testing.T) *balancer {
 	m.write(t)
 	m.must(t, "reload")
 	return m.balancer
+}
+
+// withTenants starts a member for each text of a tenants file.
+func withTenants(t *testing.T, moveWait string, texts ...string) []*member {
+	ms := withPool(t, slices.Repeat([]string{"keeps: data; tenants: tenants.csv; move_wait: " + moveWait}, len(texts))...)
+	for i, m := range ms {
+		m.addLines(t, texts[i])
+	}
+	if len(ms) == 1 {
+		ms[0].gossip = ""
+	}
+	boot(t, ms...)
+	return ms
+}
+
+func neglectTenants(t *testing.T) *balancer {
+	return withTenants(t, "1ms", "acme,n1\nacme,n2\nglobex\nacme,held\ninitech,n9\n")[0].balancer
+}
+
+func cutTenants(t *testing.T) *balancer {
+	m := withTenants(t, "30s", "acme,n1\nglobex,n2\n")[0]
+	files(m.state).write(t, "tenants.csv", []byte("acme,n1\n"))
+	return m.balancer
+}
+
+func startWithTenants(texts ...string) func(*testing.T) *balancer {
+	return func(t *testing.T) *balancer { return withTenants(t, "5m", texts...)[0].balancer }
 }

@@ -221,3 +221,36 @@ func checkData(t *testing.T, f *fixture) {
 	boot(t, m)
 	m.awaitInStatus(t, "layout_changed")
 }
+
+// storedTenants has its tenants file in the state directory, so that the fixture keeps it.
+const storedTenants = `
+routes: [ { match: { path: "/{tenant}" }, key: "{tenant}", pool: default } ]
+pools:
+  default: { nodes: [ NODES ], health: { probe: none }, keeps: data, tenants: tenants.csv }`
+
+func fillTenants(t *testing.T, f *fixture) {
+	m := newStoredMember(t, storedTenants)
+	for k := range storedKeyCount {
+		m.addLines(t, fmt.Sprintf("tenant%d,n%d\n", k, 1+k%3))
+	}
+	m.addLines(t, "tenant0,held\ntenant0,n3\n")
+	boot(t, m)
+	visits := visitPaths(t, m, "/tenant", storedKeyCount)
+	m.stopCleanly(t)
+	f.keepState(t, m.state)
+	f.writeJSON(t, "visits.json", visits)
+}
+
+// checkTenants also checks that the record of the accepted lines is in effect.
+func checkTenants(t *testing.T, f *fixture) {
+	m := newStoredMember(t, storedTenants)
+	f.restoreState(t, m.state)
+	boot(t, m)
+	wantSameNodes(t, m, f.visits(t))
+
+	m = newStoredMember(t, storedTenants)
+	f.restoreState(t, m.state)
+	files(m.state).write(t, "tenants.csv", []byte("tenant0,n1\n"))
+	boot(t, m)
+	m.awaitInStatus(t, "tenants_file_failed")
+}

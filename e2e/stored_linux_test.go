@@ -46,6 +46,7 @@ func storedForms() []storedForm {
 		{"sessions", "0.3.0", nil, fillSessions, checkSessions},
 		{"groups", "0.3.0", nil, fillGroups, checkGroups},
 		{"data", "0.10.0", nil, fillData, checkData},
+		{"tenants", "0.11.0", nil, fillTenants, checkTenants},
 	}
 }
 

@@ -25,7 +25,7 @@ func (r *imageRegistry) start(t *testing.T) {
 version: 0.1
 log: { level: error, accesslog: { disabled: true } }
 storage: { filesystem: { rootdirectory: %q } }
-http: { addr: %q }
+http: { addr: %q, secret: the same everywhere }
 `, r.dir, r.addr))
 	r.child = start(t, exec.Command(program(t, "docker-registry"), "serve", config))
 	r.listens(t, r.addr)
@@ -47,10 +47,25 @@ type tenantSite struct {
 	blobs      map[string]string // contents by path
 }
 
-// dataRecipe returns the manual's file for tenants, as a member's config.
+// dataRecipe returns the manual's file for hashed tenants, as a member's config.
 func dataRecipe(t *testing.T) string {
-	recipe := regexp.MustCompile("(?s)## Tenants.*?```yaml\n(.*?)```").FindStringSubmatch(readText(t, "../docs/uses/stores.md"))[1]
-	recipe = regexp.MustCompile(`nodes: .*`).ReplaceAllString(strings.Replace(recipe, ":8080", "%[1]s", 1), "nodes: [ %[2]s ]")
+	return memberRecipe(blockAfter(t, "uses/stores.md", "### Hashed tenants", "yaml"))
+}
+
+// blockAfter returns the first block of code in a language that follows some text in a page of the manual.
+func blockAfter(t *testing.T, page, text, language string) string {
+	t.Helper()
+	m := regexp.MustCompile("(?s)" + regexp.QuoteMeta(text) + ".*?```" + language + "\n(.*?)```").FindStringSubmatch(readText(t, "../docs", page))
+	if m == nil {
+		t.Fatalf("%s has no %s block after %q", page, language, text)
+	}
+	return m[1]
+}
+
+// memberRecipe turns a file with one listener and one pool into a member's config.
+func memberRecipe(recipe string) string {
+	recipe = regexp.MustCompile(`address: "[^"]*"`).ReplaceAllString(recipe, `address: "%[1]s"`)
+	recipe = regexp.MustCompile(`nodes: \[[^]]*]`).ReplaceAllString(recipe, "nodes: [ %[2]s ]")
 	return "gossip: %[3]s\nstore: %[4]q\nadmin: { listen: %[5]q }\n%[6]s\n" + recipe
 }
 

@@ -203,7 +203,9 @@ pools:
   tenants:
     nodes: [ "a=10.0.0.31:5000", "b=10.0.0.32:5000", "c=10.0.0.33:5000" ]
     keeps: data
-    shards: [ a, b ] # tenants are hashed over these names; c gets only pinned ones
+    tenants: tenants.csv # lines such as "acme,c" and "acme,held"
+    move_wait: 30s # how long the requests of a held tenant wait
+    shards: [ a, b ] # other tenants are hashed over these names; without shards, they are refused
   logins:
     nodes: [ "10.0.2.1:8080", "10.0.2.2:8080" ]
     keeps: sessions

@@ -54,7 +54,7 @@ func (o *storeOutage) checkRoute(b *balancer, g *group, want *node) {
 func (o *storeOutage) checkStays(b *balancer, p *core.PoolView) {
 	for _, g := range o.keys {
 		from, to := o.places[g], o.ownerIn(p, g)
-		if to != from && to != nil && o.isListed(from) && o.kind == tenants {
+		if to != from && to != nil && o.isListed(from) && o.kind == idleTenants {
 			o.check.fail("%s moved the %s %s from %s, which is still listed, to %s", b.id, o.kind, g.key.Bytes, from.id, to.id)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 // TestPlantedFaultsAreCaught runs the default seeds once for each planted fault. If a fault's file names a seed,
 // that seed runs first, and the others only if it passes. TestGroups must catch the faults in the folder
 // "groups", TestReplacements those in "replacements", TestShortLives those in "short-lives", TestOutages
-// those in "outages", TestStoreOutages those in "store-outages", and TestData those in "data".
+// those in "outages", TestStoreOutages those in "store-outages", TestData those in "data", and TestTenantMoves those in "tenants".
 func TestPlantedFaultsAreCaught(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow; run make long")
@@ -41,6 +41,9 @@ func TestPlantedFaultsAreCaught(t *testing.T) {
 			}
 			if strings.HasPrefix(f.name, "data/") {
 				test = "TestData"
+			}
+			if strings.HasPrefix(f.name, "tenants/") {
+				test = "TestTenantMoves"
 			}
 			if f.seed != 0 {
 				if failure := firstFailure(t, binary, "", test, f.seed, 1); failure != "" {

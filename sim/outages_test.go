@@ -29,7 +29,7 @@ type keyKind string
 const (
 	connectedRooms keyKind = "room"       // has long connections
 	plainRooms     keyKind = "plain room" // has only requests, and so gets no grace
-	tenants        keyKind = "tenant"     // has only requests, in a pool with moves: when_idle
+	idleTenants    keyKind = "tenant"     // has only requests, in a pool with moves: when_idle
 )
 
 const (
@@ -85,9 +85,9 @@ func (o *outages) chooseCluster() {
 	nodes := 2 + o.rnd.IntN(4)
 	o.setUp([]int{1, 3}[o.rnd.IntN(2)], nodes+unlisted, o.chance(0.3), false)
 	o.listed = o.nodes[:nodes]
-	o.kind = []keyKind{connectedRooms, connectedRooms, tenants, tenants, plainRooms}[o.rnd.IntN(5)]
+	o.kind = []keyKind{connectedRooms, connectedRooms, idleTenants, idleTenants, plainRooms}[o.rnd.IntN(5)]
 	o.adaptPool = func(p *core.Pool) {
-		p.Settings.Moves.WhenIdle = o.kind == tenants
+		p.Settings.Moves.WhenIdle = o.kind == idleTenants
 		p.Health.Eject = 10 * time.Second // the default
 	}
 	o.grace = []time.Duration{0, 10 * time.Second, 30 * time.Second, 30 * time.Second, time.Hour}[o.rnd.IntN(5)]

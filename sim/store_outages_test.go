@@ -143,14 +143,14 @@ func (o *storeOutage) chooseCluster() {
 		b.listed = nil
 	}
 	o.onBoot = o.sendListing
-	o.kind = []keyKind{cachedKeys, sessions, plainRooms, connectedRooms, tenants}[o.rnd.IntN(5)]
+	o.kind = []keyKind{cachedKeys, sessions, plainRooms, connectedRooms, idleTenants}[o.rnd.IntN(5)]
 	o.surges = o.chance(0.6)
 	if o.chance(0.2) && len(o.balancers) == 1 { // several would wait for the store
 		o.owner = core.Strict
 	}
 	o.adaptPool = func(p *core.Pool) {
-		p.Settings.Moves.WhenIdle = o.kind == tenants
-		if o.kind == tenants {
+		p.Settings.Moves.WhenIdle = o.kind == idleTenants
+		if o.kind == idleTenants {
 			p.Settings.Moves.Grace = 0 // or they would wait for the nodes that were replaced
 		}
 		if o.kind == cachedKeys || o.kind == sessions {

@@ -136,6 +136,7 @@ func (m *Metrics) Collect(ch chan<- prometheus.Metric) {
 		m.collectFailures(ch, &st, &st.Pools[i])
 		m.collectCameHome(ch, &st.Pools[i])
 		collectMoves(ch, &st.Pools[i])
+		collectTenants(ch, &st.Pools[i])
 	}
 	if m.sources.Latencies != nil {
 		m.collectLatencies(ch, st.Pools)

@@ -52,6 +52,9 @@ func checkCommand() *cobra.Command {
 		if err != nil {
 			return &failure{code: exitUsage, err: err}
 		}
+		if !services && !diags.Failed() {
+			diags = append(diags, checkTenants(cfg)...)
+		}
 		if output == "json" {
 			if err := diags.JSON(cmd.OutOrStdout()); err != nil {
 				return &failure{code: exitFail, err: fmt.Errorf("write: %w", err)}

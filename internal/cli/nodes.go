@@ -77,7 +77,7 @@ func poolNodes(ps []core.PoolStatus) []api.PoolNode {
 	nodes := []api.PoolNode{}
 	for i := range ps {
 		for _, n := range ps[i].Nodes {
-			nodes = append(nodes, api.PoolNode{Pool: ps[i].ID, NodeStatus: n})
+			nodes = append(nodes, api.PoolNode{Pool: ps[i].ID, NodeStatus: n, Tenants: ps[i].Data.TenantsOn(n.ID)})
 		}
 	}
 	return nodes
@@ -93,18 +93,22 @@ func listedNodes(ps []core.PoolStatus) []api.PoolNode {
 }
 
 // showNodes prints a table of nodes. It omits columns that add nothing: the pool if there is only
-// one, addresses if nodes have no separate names, and labels, ports and public hosts if no node has any.
+// one, addresses if nodes have no separate names, and labels, ports, public hosts and tenants if no node has any.
 func showNodes(w io.Writer, nodes []api.PoolNode) error {
-	var pools, named, labeled, ports, public bool
+	var pools, named, labeled, ports, public, tenants bool
 	for i := range nodes {
 		pools = pools || nodes[i].Pool != nodes[0].Pool
 		named = named || string(nodes[i].ID) != nodes[i].Address
 		labeled = labeled || nodes[i].Label != ""
 		ports = ports || len(nodes[i].Ports) > 0
 		public = public || nodes[i].Public != ""
+		tenants = tenants || nodes[i].Tenants > 0
 	}
 	head := []string{"NODE", "STATE", "WEIGHT", "SLOTS", "IN FLIGHT", "CONNS", "FROM"}
-	add := func(row []string, pool, address, label, host, portList string) []string {
+	add := func(row []string, pool, address, label, host, portList, tenantCount string) []string {
+		if tenants {
+			row = slices.Insert(row, 4, tenantCount)
+		}
 		if public {
 			row = append(row, host)
 		}
@@ -127,9 +131,9 @@ func showNodes(w io.Writer, nodes []api.PoolNode) error {
 		n := &nodes[i]
 		row := []string{string(n.ID), state(&n.NodeStatus), formatNodeWeight(&n.NodeStatus), human.Thousands(n.Slots), human.Thousands(n.InFlight),
 			human.Thousands(n.Connections), strings.Join(n.Sources, ",")}
-		rows = append(rows, add(row, string(n.Pool), n.Address, cmp.Or(n.Label, "-"), n.Public, portsOf(&n.NodeStatus)))
+		rows = append(rows, add(row, string(n.Pool), n.Address, cmp.Or(n.Label, "-"), n.Public, portsOf(&n.NodeStatus), human.Thousands(n.Tenants)))
 	}
-	return table(w, add(head, "POOL", "ADDRESS", "NAME", "PUBLIC", "PORTS"), rows)
+	return table(w, add(head, "POOL", "ADDRESS", "NAME", "PUBLIC", "PORTS", "TENANTS"), rows)
 }
 
 // portsOf formats a node's named ports in the syntax of --ports.

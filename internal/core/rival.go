@@ -5,13 +5,15 @@ type Rival struct {
 	// Slots has the nodes of the keys without a pin. If it is nil, any key may have another node there.
 	Slots *Table
 	Pins  map[KeyHash]NodeID // by the ShardHash of the key
-	Next  *Rival             // the layout of a further balancer, or nil
+	// ComparesLists is set unless that balancer has release 0.10.0. It then refuses the listed tenants that it would misplace.
+	ComparesLists bool
+	Next          *Rival // the layout of a further balancer, or nil
 }
 
-// IsDisputed reports whether another balancer may give a key of p another node than the given one.
-func (p *PoolView) IsDisputed(key []byte, node NodeID) bool {
+// IsDisputed reports whether another balancer may give a key of p another node than that of t.
+func (p *PoolView) IsDisputed(key []byte, t Tenant) bool {
 	for r := p.Rival; r != nil; r = r.Next {
-		if r.Slots == nil || r.nodeOf(key) != node {
+		if r.Slots == nil || (!(t.IsListed && r.ComparesLists) && r.nodeOf(key) != t.Name) {
 			return true
 		}
 	}

@@ -28,6 +28,7 @@ type Node struct {
 type PoolNode struct {
 	Pool core.PoolID `json:"pool"`
 	core.NodeStatus
+	Tenants int `json:"tenants,omitempty" doc:"the tenants that the pool's tenants file gives to this node"`
 }
 
 // PoolMoves describes the placement of a pool's device groups.
@@ -83,6 +84,7 @@ type Key struct {
 	Hash       string        `json:"hash"`
 	Slot       uint32        `json:"slot"`
 	Exception  string        `json:"exception,omitempty" doc:"why the key does not use its slot's homes: pin or moved"`
+	Listing    string        `json:"listing,omitempty" enum:"listed,held,unlisted" doc:"the key's state in the tenants file, if the pool has one"`
 	Homes      []core.NodeID `json:"homes" doc:"the key's homes in order of preference, without nodes that the balancers agree are unhealthy"`
 	Next       []core.NodeID `json:"next" doc:"the nodes that take over when the homes are full or unhealthy"`
 	Epoch      string        `json:"epoch"`
@@ -90,6 +92,14 @@ type Key struct {
 	Limited    bool          `json:"limited,omitempty" doc:"the pool has max_nodes, so the key uses only its homes, and next only stands in for a home that is out of service"`
 	Warning    string        `json:"warning,omitempty" doc:"why no request can have this key"`
 	Remembered *Remembered   `json:"remembered,omitempty" doc:"only in a pool with remember or sessions; a remembered node that takes requests is also the first of homes"`
+}
+
+// TenantHold is the state of a tenant's hold in the whole cluster.
+type TenantHold struct {
+	Tenant    string   `json:"tenant"`
+	Held      bool     `json:"held" doc:"every balancer holds the tenant and has nothing of it open, so its data may be copied"`
+	Balancers int      `json:"balancers" doc:"the number of balancers that were asked"`
+	Obstacles []string `json:"obstacles" doc:"why some balancers may still reach the data"`
 }
 
 // Spread is the number of homes that a key uses at this balancer now.
@@ -260,6 +270,7 @@ type Explanation struct {
 	Slot       uint32        `json:"slot"`
 	Slots      int           `json:"slots"`
 	Exception  string        `json:"exception,omitempty"`
+	Listing    string        `json:"listing,omitempty" enum:"listed,held,unlisted" doc:"the key's state in the tenants file, if the pool has one"`
 	Epoch      string        `json:"epoch"`
 	Digest     string        `json:"digest"`
 	Live       bool          `json:"live" doc:"load and health come from a running balancer"`

@@ -24,11 +24,7 @@ func Text(w io.Writer, a *api.Explanation) {
 		fmt.Fprintf(tw, "table\tversion %s, %d slots\n", a.Epoch, a.Slots)
 	}
 	if a.HasKey {
-		fmt.Fprintf(tw, "slot\t%d", a.Slot)
-		if a.Exception != "" {
-			fmt.Fprintf(tw, ", but the key has an exception: %s", a.Exception)
-		}
-		fmt.Fprintln(tw)
+		fmt.Fprintln(tw, PlacedBy(a.Listing, a.Slot, a.Exception, len(a.Candidates) > 0))
 	}
 	if a.Spread != nil && a.Live {
 		fmt.Fprintf(tw, "uses\t%s\n", a.Spread)
@@ -159,8 +155,11 @@ func writeHeaders(w io.Writer, label string, changes []api.HeaderChange) {
 	}
 }
 
-// describeChoice is like describeWhy, but has other words for sessions.
+// describeChoice is like describeWhy, but has other words for sessions and listed tenants.
 func describeChoice(a *api.Explanation) string {
+	if a.Listing == "listed" && a.Why == core.WhyHome.String() {
+		return "the tenants file names it"
+	}
 	if a.Keeps == core.KeepsSessions.String() {
 		switch a.Why {
 		case core.WhyRemembered.String():

@@ -102,7 +102,7 @@ func TestKeysAreMasked(t *testing.T) {
 func TestHomesSkipNodesWithoutWeight(t *testing.T) {
 	inWorld(t, 1, 4, func(t *testing.T, w *world) {
 		for i, want := range []string{"[n0 n1]", "[n1]", "[n2]", "[n3]", "[]"} {
-			if got := fmt.Sprint(homes(w.pool(0), 1, 0)); got != want {
+			if got := fmt.Sprint(homes(w.pool(0), &hitrate.BusyKey{Hash: 1}, 0)); got != want {
 				t.Errorf("homes after %d nodes lost their weight = %s, want %s", i, got, want)
 			}
 			w.pool(0).Nodes[i%4].EffectiveWeight = 0

@@ -45,7 +45,7 @@ func (s *scene) busyKeys() []api.BusyKey {
 		k := &s.report.Busiest[i]
 		ex := s.pool.Table.Exception(k.Hash)
 		spread, _ := explain.Spread(s.pool, k.Hash, mono.Of(s.now))
-		keys[i] = api.BusyKey{Homes: homes(s.pool, k.Hash, mono.Of(s.now)), Spread: spread, Pinned: ex != nil && ex.Cause == core.Pin,
+		keys[i] = api.BusyKey{Homes: homes(s.pool, k, mono.Of(s.now)), Spread: spread, Pinned: ex != nil && ex.Cause == core.Pin,
 			Rate: roundRate(k.Rate), Busy: significant(k.Busy, 2), About: k.Sampled}
 		if node, ok := sessionNode(s.pool, k.Hash, mono.Of(s.now)); ok && ex == nil && !spread.Hot {
 			keys[i].Homes = []core.NodeID{node}
@@ -89,8 +89,17 @@ func keyName(k *hitrate.BusyKey, show core.ShowKeys) (name string, masked bool) 
 
 // homes returns the key's homes that accept requests or, if there are none, the successor that
 // takes over.
-func homes(p *core.PoolView, key core.KeyHash, now mono.Time) []core.NodeID {
+func homes(p *core.PoolView, k *hitrate.BusyKey, now mono.Time) []core.NodeID {
+	key := k.Hash
 	ids := []core.NodeID{}
+	if p.Table.Sharded { // also while its node is out of service
+		d := p.Live.Directory.Load()
+		hasName := d == nil || p.Table.Hash.Sum([]byte(k.Name)) == key
+		if t := p.FindTenant(d, []byte(k.Name), key); t.Name != "" && hasName {
+			ids = append(ids, t.Name)
+		}
+		return ids
+	}
 	if p.LimitsKeys() {
 		nodes := pick.NodeSetOf(p, key, now).Nodes()
 		for _, ref := range nodes[:min(len(nodes), maxHomes)] {
@@ -99,9 +108,6 @@ func homes(p *core.PoolView, key core.KeyHash, now mono.Time) []core.NodeID {
 		return ids
 	}
 	most := maxHomes
-	if p.Table.Sharded { // also while its node is out of service
-		return []core.NodeID{p.Nodes[p.Table.FirstHome(key)].ID}
-	}
 	if p.HasOwners() {
 		most = 1
 	}

@@ -118,3 +118,21 @@ func (p *Peers) Balancers() (ids []core.MemberID) {
 	}
 	return ids
 }
+
+// KnownBalancers returns all other balancers of the cluster, also those that are stopped or unreachable, until they are forgotten.
+func (p *Peers) KnownBalancers() []core.MemberID {
+	if p.Alone() {
+		return nil
+	}
+	ids := p.Balancers()
+	for _, m := range p.control.Status().Members.Members {
+		if strings.Contains(m.Roles, core.Balancer.String()) {
+			ids = append(ids, m.ID)
+		}
+	}
+	if m := p.o.Tables.InForce(); m != nil {
+		ids = slices.Concat(ids, m.Voters, m.Unreachable)
+	}
+	slices.Sort(ids)
+	return slices.DeleteFunc(slices.Compact(ids), func(id core.MemberID) bool { return id == p.o.Self.ID })
+}

@@ -127,7 +127,7 @@ func (w *World) findDisputes(p *pool, before map[core.MemberID]dispute) map[core
 func chainRivals(disputes map[core.MemberID]dispute) (first *core.Rival) {
 	for _, d := range disputes {
 		if d.rival != nil {
-			first = &core.Rival{Slots: d.rival.Slots, Pins: d.rival.Pins, Next: first}
+			first = &core.Rival{Slots: d.rival.Slots, Pins: d.rival.Pins, ComparesLists: d.rival.ComparesLists, Next: first}
 		}
 	}
 	return first
@@ -148,7 +148,7 @@ func (w *World) compareLayouts(p *pool, in disputeInputs) dispute {
 	if theirs == nil { // the pool keeps no data there, or the peer has release 0.10.0
 		theirs = newTenantList(in.theirs.Intent.Pins, in.ours.Routes)
 	}
-	rival := &core.Rival{Slots: slotsOfPeer(p, &in.theirs.Intent, in.shared)}
+	rival := &core.Rival{Slots: slotsOfPeer(p, &in.theirs.Intent, in.shared), ComparesLists: in.theirs.Tenants != nil}
 	if rival.Slots != p.table {
 		d.status.Differs = append(d.status.Differs, "shards")
 	}
@@ -182,6 +182,8 @@ func (w *World) compareLayouts(p *pool, in disputeInputs) dispute {
 func slotsOfPeer(p *pool, theirs *core.Intent, shared *core.Table) *core.Table {
 	isFrozen := p.conf.Intent.Frozen
 	switch {
+	case theirs.Unhashed: // it refuses those keys, and package tenants compares the ones that it lists
+		return p.table
 	case len(theirs.Shards) > 0 && !isFrozen && slices.Equal(theirs.Shards, p.conf.Intent.Shards):
 		return p.table
 	case len(theirs.Shards) > 0:

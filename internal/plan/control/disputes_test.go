@@ -22,7 +22,7 @@ func listsFor(cfg *core.Config) Lists {
 // refusedTenants returns those of 300 keys that are disputed.
 func (s *stage) refusedTenants() (keys []string) {
 	for i, node := range s.nodesOfTenants() {
-		if key := fmt.Sprint("org", i); s.pool().IsDisputed([]byte(key), node) {
+		if key := fmt.Sprint("org", i); s.pool().IsDisputed([]byte(key), core.Tenant{Name: node}) {
 			keys = append(keys, key)
 		}
 	}

@@ -77,6 +77,25 @@ func Start(t testing.TB, kind string, options ...string) *Server {
 	return s
 }
 
+// StartWithTLS starts a PostgreSQL server that offers TLS with a certificate and a key in PEM.
+func StartWithTLS(t testing.TB, cert, key string) *Server {
+	t.Helper()
+	s := create(t, PostgreSQL, "-c", "ssl=on")
+	s.prepare()
+	for name, text := range map[string]string{"server.crt": cert, "server.key": key} {
+		file := filepath.Join(s.dir, "data", name)
+		err := os.WriteFile(file, []byte(text), 0o600)
+		if account := other(); account != nil && err == nil {
+			err = os.Chown(file, int(account.Uid), int(account.Gid))
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	s.Restart()
+	return s
+}
+
 // create returns a Server whose data files are not initialized yet.
 func create(t testing.TB, kind string, options ...string) *Server {
 	t.Helper()

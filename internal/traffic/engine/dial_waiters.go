@@ -24,6 +24,8 @@ const (
 	// maxParkedTunnels is the corresponding limit for long connections. When a node fails, all of
 	// its clients reconnect at once.
 	maxParkedTunnels = 1 << 16
+	// maxParkedHeld is the limit for held tenants, who wait long, and must not take the places of others.
+	maxParkedHeld = 1 << 14
 )
 
 // pendingDial is a reference to a dial that may have ended since the reference was taken.
@@ -94,6 +96,10 @@ func (l *loop) runWaiter(d *dialing) {
 // park makes d wait for its key's owner, for the node of its session, or for a ready node. It returns false if the pool's hold time has elapsed or
 // too many dials are parked.
 func (l *loop) park(d *dialing, pool *core.PoolView, obstacle core.Obstacle) bool {
+	if isHeld := obstacle == core.TenantHeld; isHeld != d.isHeld { // each of the two waits has its own limit
+		d.isHeld = isHeld
+		d.parkedAt = 0
+	}
 	if !l.mayPark(d, proxy.ParkLimit(pool, obstacle)) {
 		return false
 	}
@@ -103,8 +109,11 @@ func (l *loop) park(d *dialing, pool *core.PoolView, obstacle core.Obstacle) boo
 
 // mayPark reports whether there is room for d, and it has been parked for less than limit in all.
 func (l *loop) mayPark(d *dialing, limit time.Duration) bool {
-	full := l.parked-l.parkedTunnels == maxParked
-	if d.isLong() {
+	full := l.parked-l.parkedTunnels-l.parkedHeld == maxParked
+	switch {
+	case d.isHeld:
+		full = l.parkedHeld == maxParkedHeld
+	case d.isLong():
 		full = l.parkedTunnels == maxParkedTunnels
 	}
 	return !full && l.now.Sub(cmp.Or(d.parkedAt, l.now)) < limit
@@ -119,7 +128,10 @@ func (l *loop) addParked(d *dialing) {
 
 func (l *loop) countParked(d *dialing, n int) {
 	l.parked += n
-	if d.isLong() {
+	switch {
+	case d.isHeld:
+		l.parkedHeld += n
+	case d.isLong():
 		l.parkedTunnels += n
 	}
 }

@@ -91,9 +91,12 @@ type loop struct {
 	// State for pools with owners.
 	parkedDials   []pendingDial
 	parked        int           // entries of parkedDials that are still waiting
-	parkedTunnels int           // parked dials that are for long connections
+	parkedTunnels int           // parked dials that are for long connections, apart from the following
+	parkedHeld    int           // parked dials of held tenants
 	ownerDials    []pendingDial // dials for long connections
 
+	tenantsDue       bool                              // closeMisplaced has connections left to examine
+	leavingResponses map[*exchange]mono.Time           // see cutTenantResponses
 	awaitedTransfers map[*core.PoolLive]*core.Transfer // those for which requests are parked
 
 	// State for connections relayed through peers.

@@ -43,7 +43,7 @@ func (h *heat) add(events int, now mono.Time) {
 // Connections between requests need only their deadlines.
 func (l *loop) hasPeriodicWork() bool {
 	return len(l.exchanges)+len(l.ownerDials)+len(l.waiters)+l.parked+l.throttle.waiting+len(l.memory.streams)+len(l.transfers.watched) > 0 ||
-		l.memory.held.Load() > 0 || l.memory.full || l.strays.pending()
+		l.memory.held.Load() > 0 || l.memory.full || l.strays.pending() || l.tenantsDue
 }
 
 // waitTime returns how long the next wait may last.

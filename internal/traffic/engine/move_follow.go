@@ -11,7 +11,7 @@ import (
 // A tunnel that may have to move tracks the boundaries of the messages that pass through it.
 
 func (r *redirector) followTCP(t *tunnel, first []byte) {
-	if r.startFollowing(t, &t.session.settings) {
+	if r.startFollowing(t, t.session.settings.Moves.Rate > 0) {
 		r.follow(t, t.client, first)
 	}
 }
@@ -19,19 +19,20 @@ func (r *redirector) followTCP(t *tunnel, first []byte) {
 // followUpgrade starts tracking an upgraded connection. fromClient and fromNode are the bytes that
 // followed the request and the response.
 func (r *redirector) followUpgrade(t *tunnel, pool *core.PoolSettings, protocol string, fromClient, fromNode []byte) {
-	if !r.startFollowing(t, pool) {
+	isWebSocket := strings.EqualFold(protocol, "websocket")
+	if !r.startFollowing(t, pool.Moves.Rate > 0 || (isWebSocket && pool.Keeps == core.KeepsData)) {
 		return
 	}
-	if strings.EqualFold(protocol, "websocket") {
+	if isWebSocket {
 		t.protocol = redirect.WebSocket()
 	}
 	r.follow(t, t.client, fromClient)
 	r.follow(t, t.node, fromNode)
 }
 
-func (r *redirector) startFollowing(t *tunnel, pool *core.PoolSettings) bool {
+func (r *redirector) startFollowing(t *tunnel, mayMove bool) bool {
 	how := t.Route().Redirect
-	if how == nil && pool.Moves.Rate == 0 {
+	if how == nil && !mayMove {
 		return false
 	}
 	r.prepare()

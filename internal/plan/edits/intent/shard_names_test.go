@@ -50,7 +50,7 @@ func TestCommandsCannotGiveATenantAnotherNode(t *testing.T) {
 	cfg.Pools[0].Intent.Shards = []core.NodeID{"a"}
 	unpin := core.RemovePin{Pool: "fn", Key: "acme"}
 	for _, change := range []core.Change{core.SetPin{Pool: "fn", Pin: pin}, unpin} {
-		if _, err := Apply(cfg, stored, nil, change); err == nil || !strings.Contains(err.Error(), "in the file") {
+		if _, err := Apply(cfg, stored, nil, change); err == nil || !strings.Contains(err.Error(), " file") {
 			t.Errorf("Apply(%+v) = %v, want advice to use the file", change, err)
 		}
 	}

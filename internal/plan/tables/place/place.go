@@ -30,13 +30,14 @@ import (
 // Input holds everything that a table is built from, other than the previous table. The order of
 // Nodes and Pins does not matter.
 type Input struct {
-	Pool   core.PoolID
-	Hash   core.Hash // with core.ByNameHash or core.ShardHash, Handover, KeepSlots and PeakNodes have no effect
-	Policy core.Policy
-	Nodes  []core.Node
-	Pins   []core.PinIntent
-	Shards []core.NodeID // the nodes that get slots in a pool that keeps data, sorted; required with core.ShardHash (shards.go)
-	Frozen bool          // the previous table, whose Holders must be Shards, gives the homes (frozen.go)
+	Pool     core.PoolID
+	Hash     core.Hash // with core.ByNameHash or core.ShardHash, Handover, KeepSlots and PeakNodes have no effect
+	Policy   core.Policy
+	Nodes    []core.Node
+	Pins     []core.PinIntent
+	Shards   []core.NodeID // the nodes that get slots in a pool that keeps data, sorted; required with core.ShardHash (shards.go)
+	Unhashed bool          // the pool keeps data without Shards, and uses no slot
+	Frozen   bool          // the previous table, whose Holders must be Shards, gives the homes (frozen.go)
 
 	Handover  *Handover // may be nil; ignored in a pool with owners, whose groups move in steps
 	KeepSlots bool      // no slot moves unless a node's weight has changed

@@ -19,7 +19,12 @@ import (
 
 // adaptToShards checks in, and replaces the values that must not affect a sharded table.
 func adaptToShards(in *Input) error {
-	if len(in.Shards) == 0 {
+	if in.Unhashed { // the format of tables requires a home for each slot
+		for i := range in.Nodes {
+			in.Shards = append(in.Shards, in.Nodes[i].ID)
+		}
+		slices.Sort(in.Shards)
+	} else if len(in.Shards) == 0 {
 		return errors.New("a pool that keeps data needs shards")
 	}
 	for _, pin := range in.Pins {

@@ -20,6 +20,10 @@ func (c *comparison) describeData() []string {
 	switch was, is := served(&c.Before), served(&c.After); {
 	case was == is:
 		return []string{stays, c.describeOpen()}
+	case hasTenantsFile(&c.After) && is:
+		return []string{stays, fmt.Sprintf("%s serves the tenants that belong to it; a line in the tenants file gives it one.", c.name(c.node))}
+	case hasTenantsFile(&c.After):
+		return []string{stays, fmt.Sprintf("The requests of any tenants on %s are refused until it is back.", c.name(c.node)), c.describeOpen()}
 	case !c.hasData(c.node) && is:
 		return []string{stays, fmt.Sprintf("%s is not a shard, so it gets only the keys that you pin to it.", c.name(c.node))}
 	case !c.hasData(c.node):
@@ -43,6 +47,8 @@ func (c *comparison) describeDataPin() []string {
 		"No other key moves. Open requests and connections stay where they are.",
 	}
 }
+
+func hasTenantsFile(p *core.PoolView) bool { return p.Live != nil && p.Live.Directory.Load() != nil }
 
 // hasData reports whether a node has slots or pinned keys after the change.
 func (c *comparison) hasData(ref core.NodeRef) bool {

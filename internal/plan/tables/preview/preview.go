@@ -200,6 +200,9 @@ func (c *comparison) nodeOf(p *core.PoolView, k core.KeyHash) core.NodeRef {
 // firstHome returns the node that receives a key's requests while no node is busy, or NoNode. In a
 // pool with owners, an unhealthy owner keeps its keys until it is dead, which needs the agreement of all balancers.
 func firstHome(p *core.PoolView, k core.KeyHash) core.NodeRef {
+	if hasTenantsFile(p) { // a hash does not show the node, and no change by command gives a tenant another
+		return core.NoNode
+	}
 	if p.Table.Sharded {
 		return p.Table.FirstHome(k)
 	}

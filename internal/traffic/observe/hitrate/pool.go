@@ -122,6 +122,9 @@ func (p *pool) count(v *visit, since mono.Time, now second) (m keyMove, moved bo
 
 // isNewHome reports whether the visited node has replaced home as the key's home.
 func (p *pool) isNewHome(v *visit, home core.NodeRef, since mono.Time) bool {
+	if p.view.Kind == core.KeepsData { // a tenant never visits another node
+		return true
+	}
 	if (p.view.Settings.Remember > 0 || p.view.KeepsSessions()) && p.view.Table.Exception(v.key) == nil {
 		return v.byMemory() || p.unavailableCause(home, since) != ""
 	}

@@ -1,0 +1,92 @@
+package directory
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"roost/internal/core"
+	"roost/internal/core/mono"
+)
+
+const (
+	// maxNamed is the number of tenants that each list in a status has.
+	maxNamed = 10
+	// reportIgnoredFor is how long an ignored line is reported after it was read. It stays in the file for good.
+	reportIgnoredFor = time.Hour
+	// reportUnfinishedAfter leaves a writer the time to finish its line.
+	reportUnfinishedAfter = 2 * time.Second
+)
+
+// Describe adds the state of the tenants files to the pools of s.
+func (k *Keeper) Describe(s *core.Status) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	for i := range s.Pools {
+		status := &s.Pools[i]
+		p := k.pools[status.ID]
+		if p == nil || status.Data == nil || (p.settings.Path == "" && p.fault == "" && len(p.Peers) == 0) {
+			continue
+		}
+		status.Data = new(*status.Data) // control shares it
+		status.Data.Directory = k.describe(p)
+		if status.Data.Unhashed { // no key uses the slots
+			status.Nodes = slices.Clone(status.Nodes)
+			for j := range status.Nodes {
+				status.Nodes[j].Slots = 0
+			}
+		}
+	}
+}
+
+func (k *Keeper) describe(p *pool) *core.DirectoryStatus {
+	now, offset := mono.Read()
+	s := &core.DirectoryStatus{File: p.settings.Path, Tenants: map[core.NodeID]int{}, MoveWait: p.moveWait, Fault: p.fault, Refused: p.list == nil}
+	if p.list == nil {
+		return s
+	}
+	s.Entries = p.list.Log.Len()
+	s.Held = len(p.list.Held)
+	for _, n := range p.list.Log.Nodes() {
+		if id := core.NodeID(n.Name); n.Tenants > 0 && id != core.HeldNode {
+			s.Tenants[id] = n.Tenants
+		}
+	}
+	for name, since := range p.list.Held {
+		if now.Sub(since) > p.moveWait {
+			s.Overdue = append(s.Overdue, core.HeldTenant{Name: name, Since: offset.UTC(since)})
+		}
+	}
+	slices.SortFunc(s.Overdue, func(a, b core.HeldTenant) int { return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Name, b.Name)) })
+	s.Overdue = firstFew(s.Overdue)
+	if p.fault == "" {
+		s.Ignored = p.ignoredLines(now)
+	}
+	own := k.own(p)
+	for _, member := range slices.Sorted(maps.Keys(p.Peers)) {
+		peer := p.Peers[member]
+		blocked := peer.Blocked(own)
+		blocksAll := peer.BlocksAll(p.list) && !p.asking[member]
+		isExcused := peer.Excused >= peer.Summary.Mark.Count && peer.Fetched.Count == 0 && len(blocked) == 0
+		if peer.IsAhead(p.list) && !isExcused {
+			s.Peers = append(s.Peers, core.DirectoryPeer{Member: member, Since: cmp.Or(p.aheadSince[member], offset.UTC(now)), Entries: peer.Summary.Mark.Count,
+				Differs: peer.Differs, Blocked: firstFew(blocked), BlockedCount: len(blocked), BlocksAll: blocksAll})
+		}
+	}
+	return s
+}
+
+func (p *pool) ignoredLines(now mono.Time) (texts []string) {
+	for _, line := range p.reader.Ignored {
+		if now.Sub(line.At) < reportIgnoredFor {
+			texts = append(texts, line.String())
+		}
+	}
+	if line, ok := p.reader.Unfinished(); ok && now.Sub(line.At) > reportUnfinishedAfter {
+		texts = append(texts, line.String())
+	}
+	return texts
+}
+
+func firstFew[T any](all []T) []T { return slices.Clone(all[:min(len(all), maxNamed)]) }
