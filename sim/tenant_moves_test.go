@@ -59,6 +59,7 @@ type moveHistory struct {
 	lines     []tenantLine // the operator's file, of which each balancer has a part
 	tenants   []*movingTenant
 	balancers []*listBalancer
+	straggler *listBalancer // stays away for several moves, and gets its lines one by one; nil in half of the histories
 	events    []string
 	failure   string
 }
@@ -108,6 +109,9 @@ func newMoveHistory(seed uint64, table *core.Table) *moveHistory {
 		h.balancers = append(h.balancers, b)
 		h.start(b)
 	}
+	if seed%2 == 0 {
+		h.straggler = h.balancers[0]
+	}
 	h.signUp()
 	return h
 }
@@ -119,7 +123,7 @@ func (h *moveHistory) note(format string, args ...any) {
 func pickOne[T any](h *moveHistory, all []T) T { return all[h.rnd.IntN(len(all))] }
 
 func (h *moveHistory) play() (failure string) {
-	for step := 0; step < 1500 && h.failure == ""; step++ {
+	for step := 0; step < 2500 && h.failure == ""; step++ {
 		b := pickOne(h, h.balancers)
 		switch n := h.rnd.IntN(1000); {
 		case n < 300:
@@ -131,7 +135,7 @@ func (h *moveHistory) play() (failure string) {
 		case n < 780:
 			h.gossip(b, pickOne(h, h.balancers))
 		case n < 850:
-			b.file += h.rnd.IntN(len(h.lines) - b.file + 1)
+			h.deliverLines(b)
 		case n < 930 && b.isUp():
 			h.poll(b, pickOne(h, b.processes))
 		case n < 932 && len(h.tenants) < 3:
@@ -144,6 +148,15 @@ func (h *moveHistory) play() (failure string) {
 		h.checkRecovery()
 	}
 	return h.failure
+}
+
+func (h *moveHistory) deliverLines(b *listBalancer) {
+	switch missing := len(h.lines) - b.file; {
+	case b != h.straggler:
+		b.file += h.rnd.IntN(missing + 1)
+	case !b.isForgotten:
+		b.file += min(missing, 1)
+	}
 }
 
 func (b *listBalancer) isUp() bool           { return len(b.processes) > 0 }
@@ -182,6 +195,7 @@ func (h *moveHistory) own(p *listProcess) tenants.Own {
 // operate takes the next step of a tenant's move. The command runs on balancer b.
 func (h *moveHistory) operate(t *movingTenant, b *listBalancer) {
 	switch {
+	case t.hold == 0 && h.rnd.IntN(12) > 0: // otherwise nearly every file would end with a hold
 	case t.hold == 0:
 		h.append(t.name, core.HeldNode)
 		t.hold = len(h.lines)
@@ -295,6 +309,7 @@ func (h *moveHistory) start(b *listBalancer) {
 
 func (h *moveHistory) disturb(b *listBalancer) {
 	switch n := h.rnd.IntN(20); {
+	case b == h.straggler && b.isForgotten && len(h.lines) < b.file+4:
 	case !b.isUp() && n < 8:
 		h.start(b)
 	case !b.isUp() && n < 11:
