@@ -163,7 +163,7 @@ pools:
     homes: 3
     spread: true # hot keys get more homes
     concurrency: off # or 16, or auto: no key leaves a home that has fewer requests at once
-    fallback: try # while no node is healthy; or refuse, or another pool
+    fallback: try # while no node is healthy, send all requests anyway; or refuse, or another pool
     relay: auto # reach a node through another balancer if necessary; always, off
     protocol: auto # auto, http1, h2c, h2
     send_proxy: off # v1, v2

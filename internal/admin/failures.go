@@ -10,7 +10,7 @@ import (
 
 // Status, the views, the dashboard and the alerts share this definition. A request has failed if:
 //
-//   - it got a 5xx, or a gRPC status that blames the server,
+//   - it got a 5xx other than the page of a service that is starting, or a gRPC status that blames the server,
 //   - its node broke off the response, or
 //   - its client gave up after waiting for minPatience.
 //
@@ -51,6 +51,8 @@ func (s *latestStarts) of(r *core.Record) *mono.Atomic {
 func (a *recentAnswers) judge(r *core.Record, starts *latestStarts) (failed bool) {
 	end := r.Start.Add(time.Duration(r.Nanos))
 	switch {
+	case r.Reason == "service_starting":
+		return false
 	case r.Status/100 == 5, r.CallFailed:
 		return true
 	case r.Proto == core.ProtoTCP:

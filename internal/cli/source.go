@@ -48,7 +48,7 @@ func (s *source) register(fs *pflag.FlagSet) {
 	fs.IntVar(&s.flags.Loops, "loops", 0, "number of event loops (default one per CPU available to the process)")
 	fs.StringVar(&s.flags.Admin, "admin", "", "admin listener, on loopback unless --admin-cleartext is given, or off (default 127.0.0.1:7070)")
 	fs.BoolVar(&s.flags.AdminCleartext, "admin-cleartext", false, "allow --admin on any address without TLS; for a container whose port is published on 127.0.0.1")
-	fs.StringVar(&s.flags.Socket, "admin-socket", "", "unix socket for the command line, or off (default roost.sock in $RUNTIME_DIRECTORY or the state directory)")
+	fs.StringVar(&s.flags.Socket, "admin-socket", "", "unix socket for the command line, or off (default $ROOST_SOCKET, or roost.sock in $RUNTIME_DIRECTORY or the state directory)")
 	fs.StringVar(&s.flags.Access, "access-log", "", "access log: off, stdout or a file (default off)")
 	fs.StringVar(&s.flags.Tracing, "tracing", "", "export traces: the URL of an OTLP/HTTP collector, on to use the OTEL_ variables, or off (default off)")
 	fs.StringVar(&s.flags.LogLevel, "log-level", "", "debug, info, warn or error (default info)")

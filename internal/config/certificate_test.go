@@ -77,7 +77,7 @@ func TestTokensAreCheckedWithKeysOfEveryForm(t *testing.T) {
 			map[string]any{"kty": "OKP", "crv": "Ed25519", "x": b64(edPub)},
 			map[string]any{"kty": "oct", "k": b64(secret)},
 			map[string]any{"kty": "EC", "crv": "secp256k1"},                                   // unsupported, so skipped
-			map[string]any{"kty": "OKP", "crv": "Ed25519", "alg": "Ed25519", "x": b64(edPub)}, // RFC 9864; skipped too
+			map[string]any{"kty": "OKP", "crv": "Ed25519", "alg": "Ed25519", "x": b64(edPub)}, // RFC 9864
 			map[string]any{"kty": "RSA", "use": "enc", "n": b64(rsaKey.N.Bytes()), "e": "AQAB"},
 		),
 	}

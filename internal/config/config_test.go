@@ -60,7 +60,9 @@ func TestMinimalFileGetsAllDefaults(t *testing.T) {
 		Log:   core.Log{Level: "info", Format: "text", Access: "off"},
 		State: "/var/lib/roost",
 		Store: "/var/lib/roost/roost.db",
-		Files: []string{"/etc/roost/roost.yaml"},
+
+		HasDefaultState: true,
+		Files:           []string{"/etc/roost/roost.yaml"},
 	}
 	if !reflect.DeepEqual(cfg, want) {
 		a, _ := json.MarshalIndent(cfg, "", " ")

@@ -8,10 +8,12 @@ import (
 
 func (p *poolDraft) fallbackSetting(d *decoder) setting {
 	s := &p.conf.Settings
-	return setting{name: "fallback", kind: "try, refuse, or the name of a pool", def: "try", words: []string{"try", "refuse"}, read: func(v value) {
+	return setting{name: "fallback", kind: "try, refuse, or the name of a pool", words: []string{"try", "refuse"}, read: func(v value) {
 		text, ok := d.text(v)
 		switch {
-		case !ok, text == "try":
+		case !ok:
+		case text == "try":
+			s.TriesWrites = true
 		case text == "refuse":
 			s.RefuseUnhealthy = true
 		case p.conf.ID == "":
@@ -20,7 +22,7 @@ func (p *poolDraft) fallbackSetting(d *decoder) setting {
 			p.fallback = v
 			s.Fallback = core.PoolID(text)
 		}
-	}, doc: "What happens while no node is healthy. `try` uses the unhealthy ones, because the health check may be wrong. `refuse` answers 503 or closes the connection. A pool's name sends new requests and connections there; they stay until they end. If a failed check means the wrong node, such as a read-only replica, set `health.must_pass`."}
+	}, doc: "What happens while no node is healthy. By default the unhealthy ones are used, because the health check may be wrong, but one that responds to its check with a 5xx gets only GET and HEAD. With `try`, it gets all requests. `refuse` answers 503 or closes the connection. A pool's name sends new requests and connections there; they stay until they end. If a failed check means the wrong node, such as a read-only replica, set `health.must_pass`."}
 }
 
 // checkFallbacks checks that each fallback pool can serve the routes of the pool that names it.

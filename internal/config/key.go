@@ -88,7 +88,7 @@ func (r *routeDraft) readKey(d *decoder, v value, pathOK bool) {
 		}, doc: "Where the JWT for `jwt:CLAIM` is. The default is `Authorization: Bearer`."},
 		setting{name: "verify", kind: "files", read: func(v value) {
 			d.oneOrMore(v, maxList, func(v value) { verify = append(verify, d.publicKeys(v)...) })
-		}, doc: "Public keys that verify the JWT: PEM or DER (keys or certificates), or JWKS. The algorithms are RS, PS, ES and EdDSA. `nbf` and `exp` are checked with a minute of leeway. If the token is not valid, the key is missing. Without `verify` and `secret` the claim is used unverified, so clients can choose their key."},
+		}, doc: "Public keys that verify the JWT: PEM or DER (keys or certificates), or JWKS. The algorithms are RS, PS, ES, and Ed25519 under both its names. `nbf` and `exp` are checked with a minute of leeway. If the token is not valid, the key is missing. Without `verify` and `secret` the claim is used unverified, so clients can choose their key."},
 		setting{name: "secret", kind: "file", read: func(v value) { verify = append(verify, d.secret(v)...) },
 			doc: "A file with the HMAC secret that verifies the JWT, at least 32 bytes (RFC 7518, 3.2). Spaces and line ends around the secret are removed; tokens that were signed with them are accepted, too."},
 	)

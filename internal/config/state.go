@@ -110,6 +110,7 @@ func (f *configDraft) readState(d *decoder, v value) {
 	f.stateAt = v
 	if !v.written() {
 		f.cfg.State = d.state
+		f.cfg.HasDefaultState = true
 		if f.cfg.State == "" {
 			d.fail(v, CodeMissing, "set HOME, or write state: DIRECTORY or state: off", "no default state directory is available")
 		}

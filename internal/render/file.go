@@ -111,7 +111,8 @@ func WithNodes(cfg *core.Config, pools []core.PoolStatus) *core.Config {
 // TakeDownDead sets the admin state of unhealthy nodes to down, because nginx has no health checks
 // and HAProxy loses its results on each reload. If all nodes of a pool are unhealthy, they are kept
 // and tried anyway, as in Roost. The exception is nodes with host names: one unresolvable name
-// makes nginx reject the whole file. With health.must_pass, only the nodes that have passed are kept.
+// makes nginx reject the whole file. So is a node that declines its check while another fails in some other way,
+// because it may be a standby. With health.must_pass, only the nodes that have passed are kept.
 func TakeDownDead(pools []core.PoolStatus) {
 	for i := range pools {
 		for j := range pools[i].Nodes {
@@ -128,5 +129,9 @@ func isLeftOut(p *core.PoolStatus, n *core.NodeStatus) bool {
 	}
 	e, _ := parseEndpoint(n.Address)
 	hasHostName := e.path == "" && !e.addrPort().IsValid()
-	return p.MustPass || !p.Panic || hasHostName
+	return p.MustPass || !p.Panic || hasHostName || (n.Declines && slices.ContainsFunc(p.Nodes, mayTakeWrites))
+}
+
+func mayTakeWrites(n core.NodeStatus) bool {
+	return !n.Declines && n.Phase == core.PhaseFailed.String()
 }

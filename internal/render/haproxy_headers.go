@@ -41,7 +41,8 @@ func (h *haproxy) saveFacts(l *core.Listener) {
 	}
 }
 
-// forwardedPort writes the rule that derives X-Forwarded-Port from the client's host, for the routes that keep that host.
+// forwardedPort writes the rule that derives X-Forwarded-Port from the client's host, for the routes that keep that host. A trusted
+// proxy's host often has another port than the public one.
 func (h *haproxy) forwardedPort(l *core.Listener) {
 	if route.ReplacesHost(&l.Settings.Headers) {
 		return
@@ -52,6 +53,9 @@ func (h *haproxy) forwardedPort(l *core.Listener) {
 			h.line("\thttp-request set-var(txn.roost_new_host) bool(true) if%s", routedTo(i+1))
 			keepsHost = " !{ var(txn.roost_new_host) -m found }"
 		}
+	}
+	if len(l.Settings.Trust) > 0 {
+		keepsHost += " !trusted"
 	}
 	h.line("\thttp-request set-header X-Forwarded-Port %%[req.hdr(x-forwarded-host,1),field(-1,:)] if { req.hdr(x-forwarded-host,1) -m reg :[0-9]+$ } !{ req.fhdr(x-forwarded-port) -m found }%s", keepsHost)
 }

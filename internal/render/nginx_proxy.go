@@ -64,7 +64,7 @@ func (n *nginx) proxySettings(l *core.Listener) string {
 		case "Forwarded": // a proxy that writes X-Forwarded-For passes it on from its clients
 			send(field, `""`)
 		case forwardedPort:
-			set(field, n.portVariable(trusts), "")
+			send(field, n.portVariable(trusts))
 			headers.sentPort = n.sentPortVariable(l)
 		default:
 			set(field, `""`, "")
@@ -89,20 +89,18 @@ func (n *nginx) proxySettings(l *core.Listener) string {
 	return b.String() + n.headers.requestDirectives("\t") + n.headers.responseDirectives("\t")
 }
 
-// portVariable returns a variable for the port in the X-Forwarded-Host that the current listener sends. It is
-// empty if that names no port.
+// portVariable returns a variable for the X-Forwarded-Port that the current listener sends: that of a trusted proxy, or else the
+// port in the client's host. A trusted proxy's host often has another port than the public one.
 func (n *nginx) portVariable(trusts bool) string {
-	const definition = `map %s %s { default ""; ~^[^,]*:(?<roost_digits>[0-9]+)[[:space:]]*(,|$) $roost_digits; }`
-	if trusts {
-		variable := fmt.Sprintf("$roost_host_port_%d", n.trustListeners)
-		n.servers.line(definition, fmt.Sprintf("$roost_host_%d", n.trustListeners), variable)
-		return variable
-	}
 	if !n.hasPortVariable {
 		n.hasPortVariable = true
-		n.servers.line(definition, "$http_host", "$roost_host_port")
+		n.servers.line(`map $http_host $roost_host_port { default ""; ~^[^,]*:(?<roost_digits>[0-9]+)[[:space:]]*(,|$) $roost_digits; }`)
 	}
-	return "$roost_host_port"
+	if !trusts {
+		return "$roost_host_port"
+	}
+	n.servers.line(`map $roost_trusted_%d $roost_port_%[1]d { default $roost_host_port; 1 $http_x_forwarded_port; }`, n.trustListeners)
+	return fmt.Sprintf("$roost_port_%d", n.trustListeners)
 }
 
 // sentPortVariable returns an expression for the X-Forwarded-Port that a trusted proxy has sent to the current listener l.

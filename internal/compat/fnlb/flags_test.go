@@ -208,3 +208,11 @@ func TestGeneratedConfigIsValidAndMatchesFlags(t *testing.T) {
 		}
 	}
 }
+
+func TestExtraPortIsLeftToALocalNode(t *testing.T) {
+	for address, want := range map[string]bool{"127.0.0.1:8081": true, "localhost:8081": true, "[::1]:8081": true, "127.0.0.1:18081": false, "192.0.2.7:8081": false} {
+		if got := needsExtraPort(t.Context(), []core.Node{{Addr: address}}); got != want {
+			t.Errorf("needsExtraPort(%s) = %v, want %v", address, got, want)
+		}
+	}
+}

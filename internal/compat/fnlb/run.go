@@ -6,9 +6,12 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"net"
+	"net/netip"
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -95,6 +98,12 @@ func Run(ctx context.Context, f *Flags, version string, stderr io.Writer) (err e
 	if err != nil {
 		return err
 	}
+	if beside != "" && needsExtraPort(ctx, listing.Nodes) {
+		beside = ""
+		if cfg, err = loadConfig(f, sockets, beside, level, stderr); err != nil {
+			return err
+		}
+	}
 	own, err := Open(sockets.Own)
 	if err != nil {
 		return err
@@ -174,6 +183,27 @@ func extraAPIAddress(f *Flags, replaces bool) string {
 	ln.Close()
 	return address
 }
+
+// needsExtraPort reports whether a node on this machine has the port of extraAPIAddress. It may not be running yet.
+func needsExtraPort(ctx context.Context, nodes []core.Node) bool {
+	ctx, cancel := context.WithTimeout(ctx, lookupTimeout)
+	defer cancel()
+	own := config.InterfaceIPs()
+	isOwn := func(ip netip.Addr) bool {
+		return ip.IsLoopback() || ip.IsUnspecified() || slices.Contains(own, ip.Unmap())
+	}
+	return slices.ContainsFunc(nodes, func(n core.Node) bool {
+		host, isExtraPort := strings.CutSuffix(n.Addr, oldPort)
+		if !isExtraPort {
+			return false
+		}
+		ips, _ := net.DefaultResolver.LookupNetIP(ctx, "ip", strings.Trim(host, "[]")) // an unknown name is another machine's
+		return slices.ContainsFunc(ips, isOwn)
+	})
+}
+
+// lookupTimeout bounds the delay of a start while the resolver fails.
+const lookupTimeout = 2 * time.Second
 
 // loadConfig builds the configuration from the flags. It writes errors to stderr under the names of
 // the flags that caused them.

@@ -62,10 +62,13 @@ func poolSettings(p *core.Pool) []setting {
 }
 
 func fallback(s *core.PoolSettings) string {
-	if s.RefuseUnhealthy {
+	switch {
+	case s.RefuseUnhealthy:
 		return "refuse"
+	case s.TriesWrites:
+		return "try"
 	}
-	return cmp.Or(string(s.Fallback), "try")
+	return cmp.Or(string(s.Fallback), "the default")
 }
 
 // describeNodeTLS describes a pool's TLS settings for nodes. The contents of the files are

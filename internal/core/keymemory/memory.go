@@ -92,6 +92,8 @@ type Choice struct {
 	Age   time.Duration // since the key's last request; valid if Found is set
 	Size  int64         // of the last request's body, rounded down to KiB
 	Found bool
+	// Issued is set for a session whose key a node has issued, as opposed to one that a client has chosen.
+	Issued bool
 	// Free is set if the key is certainly new, and the memory has room for it. Any node may then be
 	// chosen. Other keys without a node must go by the table, as they do on all balancers.
 	Free bool
@@ -103,7 +105,7 @@ func (m Memory) Get(k core.KeyHash, now mono.Time) Choice {
 	if !r.Found {
 		return Choice{Node: core.NoNode, Free: r.Free}
 	}
-	return Choice{Node: m.findNode(r.Node), Age: r.Age, Size: r.Size, Found: true}
+	return Choice{Node: m.findNode(r.Node), Age: r.Age, Size: r.Size, Found: true, Issued: r.Issued}
 }
 
 // Idle reports whether the key of c has certainly not been used for the pool's Remember.

@@ -5,20 +5,35 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 )
 
 // SyncDir makes the changes to a directory's entries survive a power cut. It does nothing where that is impossible: some
 // network file systems cannot flush a directory, and this user may be allowed to write it but not to open it.
 func SyncDir(dir string) error {
+	if err := syncDir(dir); !isRefusal(err) {
+		return err
+	}
+	return nil
+}
+
+// CanSyncDir reports whether SyncDir has an effect on dir.
+func CanSyncDir(dir string) bool { return !isRefusal(syncDir(dir)) }
+
+func syncDir(dir string) error {
 	d, err := os.Open(dir)
-	if err == nil {
-		err = errors.Join(d.Sync(), d.Close())
+	if err != nil {
+		return err
 	}
-	if errors.Is(err, syscall.EINVAL) || errors.Is(err, errors.ErrUnsupported) || errors.Is(err, fs.ErrPermission) {
-		return nil
-	}
-	return err
+	return errors.Join(d.Sync(), d.Close())
+}
+
+// isRefusal reports whether an error of syncDir means that the directory can never be flushed. Old CIFS mounts
+// give EINVAL, and virtiofs gives EBADF.
+func isRefusal(err error) bool {
+	refusals := []error{syscall.EINVAL, syscall.EBADF, errors.ErrUnsupported, fs.ErrPermission}
+	return slices.ContainsFunc(refusals, func(refusal error) bool { return errors.Is(err, refusal) })
 }
 
 // MkdirAll is like [os.MkdirAll], and the new directories survive a power cut.

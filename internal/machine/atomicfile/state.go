@@ -80,14 +80,18 @@ func (s *State) Save(text []byte) {
 
 // SaveJSON saves value as JSON.
 func (s *State) SaveJSON(value any) {
-	if s.Dir == "" {
-		return
+	if s.Dir != "" {
+		s.Report(s.WriteJSON(value))
 	}
+}
+
+// WriteJSON is like SaveJSON, but returns its error.
+func (s *State) WriteJSON(value any) error {
 	text, err := json.Marshal(value)
-	if err == nil {
-		err = s.Write(text)
+	if err != nil {
+		return err
 	}
-	s.Report(err)
+	return s.Write(text)
 }
 
 // Write replaces the file as [Replace] does, except that it creates no file for an empty text.

@@ -2,6 +2,7 @@ package hostnames
 
 import (
 	"context"
+	"net"
 	"net/netip"
 	"os"
 	"sync/atomic"
@@ -21,7 +22,7 @@ func joinNetwork(t *testing.T, r *Resolver) {
 }
 
 func TestOnlyAContainerNeedsAConfirmedAddress(t *testing.T) {
-	failures := map[string]queryFunc{"server failure": serverFails, "silence": answers(time.Hour), "engine down": fails}
+	failures := map[string]queryFunc{"server failure": serverFails, "silence": answers(time.Hour), "other failure": fails}
 	for _, c := range []struct {
 		host, addr  string
 		isContainer bool
@@ -52,6 +53,21 @@ func TestOnlyAContainerNeedsAConfirmedAddress(t *testing.T) {
 			})
 		}
 	}
+}
+
+func TestContainerKeepsItsAddressWhileItsEngineRestarts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := start(t, answers(0, containerAddr))
+		joinNetwork(t, r)
+		r.Lookup(t.Context(), "shop", 0)
+		r.query = func(context.Context, string, bool) ([]netip.Addr, error) {
+			return nil, &net.DNSError{Err: "read udp 127.0.0.1:40000->127.0.0.11:53: read: connection refused"}
+		}
+		time.Sleep(time.Second)
+		if addrs, err := r.Lookup(t.Context(), "shop", 0); len(addrs) != 1 {
+			t.Errorf("Lookup() = %v, %v; want the last address", addrs, err)
+		}
+	})
 }
 
 func TestContainerIsRecognizedAfterJoiningItsNetwork(t *testing.T) {

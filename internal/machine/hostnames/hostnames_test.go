@@ -279,11 +279,11 @@ func TestUnresolvedReturnsTheLastAddressOnlyWhileTheResolverFails(t *testing.T) 
 	}
 }
 
-func TestDialReportsARefusalOnlyIfNoAddressIsSilent(t *testing.T) {
+func TestDialReportsARefusalOnlyIfNoIPv4AddressIsSilent(t *testing.T) {
 	// The last byte of an address selects its behavior. None is really dialed.
 	d := &net.Dialer{Timeout: 2 * time.Second, ControlContext: func(ctx context.Context, _, addr string, _ syscall.RawConn) error {
 		switch addr {
-		case "127.0.0.2:80":
+		case "127.0.0.2:80", "[::1]:80":
 			<-ctx.Done()
 			return os.ErrDeadlineExceeded
 		case "127.0.0.3:80":
@@ -297,6 +297,7 @@ func TestDialReportsARefusalOnlyIfNoAddressIsSilent(t *testing.T) {
 		"127.0.0.1 127.0.0.2": os.ErrDeadlineExceeded,
 		"127.0.0.2 127.0.0.1": os.ErrDeadlineExceeded,
 		"127.0.0.4 127.0.0.2": os.ErrDeadlineExceeded,
+		"127.0.0.1 ::1":       syscall.ECONNREFUSED, // networks often drop IPv6
 		"127.0.0.1 127.0.0.4": syscall.ECONNREFUSED,
 		"127.0.0.4 127.0.0.3": syscall.ECONNREFUSED,
 		"127.0.0.3 127.0.0.4": syscall.ENETUNREACH,

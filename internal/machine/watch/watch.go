@@ -14,6 +14,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
 	"os"
 	"slices"
@@ -51,6 +52,7 @@ type Watcher struct {
 	notifier  atomic.Pointer[notifier] // set by Run
 	postponed sync.Map                 // a wait for each file name
 	forced    atomic.Bool              // see Force
+	arrivals  sync.Map                 // an arrival for each file name
 }
 
 // New returns a Watcher, which is inactive until Run is called. Directories that cannot be watched
@@ -100,7 +102,8 @@ func (w *Watcher) Run(ctx context.Context, files func() []string, changed func()
 		if err == nil {
 			watched = w.watchDirectories(notices, names, watched)
 		}
-		if now := readAll(names); w.writerFinished(names) || !slices.Equal(now, seen) {
+		now := w.readAll(names)
+		if w.writerFinished(names) || !slices.Equal(now, seen) {
 			seen = now
 			changed()
 			w.CheckNow() // the list of files may have changed
@@ -142,15 +145,45 @@ type content struct {
 	sum  [sha256.Size]byte // hash of the contents, or of the read error
 }
 
-func readAll(files []string) contents {
+func (w *Watcher) readAll(files []string) contents {
 	s := contents{}
+	isListed := map[string]bool{}
 	for _, name := range files {
-		s = append(s, content{name, sum(name)})
+		info, hash := sum(name)
+		s = append(s, content{name, hash})
+		isListed[name] = true
+		if !w.hasArrived(name, info) {
+			w.arrivals.Store(name, arrival{info, hash})
+		}
+	}
+	for name := range w.arrivals.Range {
+		if !isListed[name.(string)] {
+			w.arrivals.Delete(name)
+		}
 	}
 	return s
 }
 
-func sum(name string) [sha256.Size]byte {
+// arrival describes a file as Run first found it under a name, for example after a rename.
+type arrival struct {
+	info fs.FileInfo // nil if there was no file
+	sum  [sha256.Size]byte
+}
+
+func (w *Watcher) hasArrived(name string, info fs.FileInfo) bool {
+	a, ok := w.arrivals.Load(name)
+	return ok && os.SameFile(a.(arrival).info, info)
+}
+
+// WasRewrittenInPlace reports whether a file's contents have changed since Run first found that file under its name. A file
+// that is renamed into place is a new one.
+func (w *Watcher) WasRewrittenInPlace(name string) bool {
+	info, hash := sum(name)
+	a, ok := w.arrivals.Load(name)
+	return ok && os.SameFile(a.(arrival).info, info) && a.(arrival).sum != hash
+}
+
+func sum(name string) (fs.FileInfo, [sha256.Size]byte) {
 	h := sha256.New()
 	info, err := os.Stat(name)
 	switch {
@@ -163,7 +196,7 @@ func sum(name string) [sha256.Size]byte {
 			fmt.Fprintf(h, "error %v", err)
 		}
 	}
-	return [sha256.Size]byte(h.Sum(nil))
+	return info, [sha256.Size]byte(h.Sum(nil))
 }
 
 func read(to io.Writer, name string) error {

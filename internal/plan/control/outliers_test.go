@@ -228,6 +228,34 @@ func TestEjectionOfANodeWithSessionsGrowsIfAnotherCanTakeOver(t *testing.T) {
 	}
 }
 
+func TestEjectionThatRestartsHaveProlongedEndsWhenNoNodeIsHealthy(t *testing.T) {
+	s := standalone(t, cacheConfig("ab", withDefaultTimes, keepingSessions, func(p *core.Pool) {
+		p.Settings.Fallback = "spare"
+		p.Health.Kind = core.HealthNone
+		p.Health.Eject = 10 * time.Second
+	}))
+	for range 2 {
+		s.refuseRequest("a")
+		s.run(11 * time.Second)
+	}
+	s.want("health 11 s after the second restart", s.node("a").Health, core.Unhealthy)
+	s.refuseRequest("b")
+	s.run(time.Second)
+	s.want("TakesKeys once the other node restarts", s.node("a").TakesKeys, true)
+}
+
+func TestIssuedIDsWaitForACrashedNodeUntilTheGraceEnds(t *testing.T) {
+	s := standalone(t, cacheConfig("ab", withDefaultTimes, keepingSessions))
+	s.passChecks()
+	for second := range 40 {
+		s.refuseRequest("a")
+		s.run(time.Second - 3*tickEvery)
+		if second != 29 && second != 30 {
+			s.want(fmt.Sprint("MayReturn after ", second+1, " s"), s.node("a").MayReturn, second < 30)
+		}
+	}
+}
+
 func TestOnlyNodeOfAPoolReturnsQuicklyFromEachCrash(t *testing.T) {
 	ejectFor10s := func(p *core.Pool) { p.Health.Eject = 10 * time.Second }
 	for kind, cfg := range map[string]*core.Config{

@@ -31,6 +31,8 @@ type Options struct {
 	Automatic Automatic // may be nil
 	// Unresolved returns the last address of a host name for which the resolver fails, as in package hostnames. It may be nil.
 	Unresolved func(ctx context.Context, host string, timeout time.Duration) netip.Addr
+	// LookUp returns the addresses of a host name, as in package hostnames. It may be nil.
+	LookUp func(ctx context.Context, host string, timeout time.Duration) ([]netip.Addr, error)
 
 	// SourcesReady reports whether everything that supplies nodes has responded. Until then, a file with
 	// servers is not replaced by one without. If SourcesReady is nil, the condition is that all node

@@ -217,6 +217,23 @@ func TestUnhealthyNodesAreLeftOutForHAProxyToo(t *testing.T) {
 	}
 }
 
+func TestStandbyIsLeftOutWhileItsPrimaryRestarts(t *testing.T) {
+	f := newFixture(t)
+	f.known.Pools[0].Panic = true
+	for primaryDeclines, want := range map[bool]int{false: 1, true: 2} {
+		failed := core.NodeStatus{Address: "127.0.0.1:1", Health: core.Unhealthy.String(), Phase: core.PhaseFailed.String(), AdminState: core.AdminUp.String()}
+		primary, standby := failed, failed
+		primary.Declines = primaryDeclines
+		standby.Declines = true
+		f.known.Pools[0].Nodes = []core.NodeStatus{primary, standby}
+		f.rerender(t.Context())
+		nodes := f.pools[0].Intent.Nodes
+		if got := len(nodes) - len(nodes[1].Holds); got != want || len(nodes[0].Holds) > 0 {
+			t.Errorf("the primary declines too: %v; the file has the nodes %+v, want the first %d in use", primaryDeclines, nodes, want)
+		}
+	}
+}
+
 func TestInspectReadsTheVersionOfNginx(t *testing.T) {
 	f := newFixture(t)
 	f.setting.Name, f.setting.Test = core.Nginx, []string{f.write("nginx", "#!/bin/sh\necho nginx version: nginx/1.25.1 '(Ubuntu)' >&2\n"), "-t"}

@@ -46,6 +46,7 @@ type target struct {
 	resolvedAt          time.Time      // the same for host names
 	certificatesChanged atomic.Bool
 	rule                atomic.Pointer[challengeRule] // nil until a file is in force
+	inForce             atomic.Pointer[[]core.Pool]   // the pools as the program serves them; nil until then
 
 	mayEmptyAt time.Time // when an empty node list may be written; zero if not yet known
 	pace       pace
@@ -155,9 +156,11 @@ func (t *target) rerender(ctx context.Context) bool {
 }
 
 func sameNodes(a, b core.Pool) bool {
-	return slices.EqualFunc(a.Intent.Nodes, b.Intent.Nodes, func(a, b core.Node) bool {
-		return a.ID == b.ID && a.Addr == b.Addr && a.Weight == b.Weight && slices.Equal(a.Holds, b.Holds) && maps.Equal(a.Ports, b.Ports)
-	})
+	return slices.EqualFunc(a.Intent.Nodes, b.Intent.Nodes, sameNode)
+}
+
+func sameNode(a, b core.Node) bool {
+	return a.ID == b.ID && a.Addr == b.Addr && a.Weight == b.Weight && slices.Equal(a.Holds, b.Holds) && maps.Equal(a.Ports, b.Ports)
 }
 
 // setEmptyDeadline sets mayEmptyAt, the time from which an empty node list may be written, once the
@@ -195,6 +198,9 @@ func (t *target) step(ctx context.Context) {
 		t.show(core.RenderHeld, errors.New("the file keeps its servers: Roost has no nodes yet, and is waiting for cluster members or discovery sources"))
 	default:
 		t.apply(ctx)
+	}
+	if t.wanted != nil && t.wanted == t.applied {
+		t.inForce.Store(new(t.pools))
 	}
 }
 

@@ -14,7 +14,7 @@
 // need to be matched with actions.
 //
 // A program is sent SIGTERM when it has no open connections, or when its drain has lasted too long
-// (stop.go). Queued connections are left for the next instance. A Deployment replaces instances without
+// (stop.go). An idle one may finish its work (unfinished.go). Queued connections are left for the next instance. A Deployment replaces instances without
 // making them wait. A running program repeats its HTTP check (checks.go).
 //
 // The program must not accept a connection before Step has processed Listening. Otherwise a stop in
@@ -122,6 +122,7 @@ type Machine struct {
 	Turn
 	Checks   Checks
 	Progress Progress
+	Saving   Saving
 
 	now  int64
 	acts []Action
@@ -315,6 +316,7 @@ func (m *Machine) launch() {
 	m.Stale = false
 	m.Checks = Checks{}
 	m.Progress = Progress{}
+	m.Saving = Saving{}
 	m.Started = m.now
 	m.enter(Starting)
 	m.do(Start{Instance: m.Instance, Relayed: m.Relayed != ""})
@@ -371,7 +373,9 @@ func (m *Machine) tick() {
 			m.do(Observe{})
 		}
 	case Ending:
-		if m.past(m.Since, m.stopTimeout()) {
+		if m.watchesSaving() {
+			m.do(Observe{})
+		} else if m.now >= m.killAt() {
 			m.killOverdue()
 		}
 	case Paused:
@@ -395,7 +399,10 @@ func (m *Machine) next() int64 {
 	case Draining:
 		return m.now + int64(drainCheckInterval)
 	case Ending:
-		return m.Since + int64(m.stopTimeout())
+		if m.watchesSaving() {
+			return min(max(m.Saving.SeenAt, m.Since)+int64(savingCheckInterval), m.killAt())
+		}
+		return m.killAt()
 	case Paused:
 		if !m.AwaitsTurn {
 			return m.Since + int64(m.Pause)

@@ -79,6 +79,7 @@ type activity struct {
 	clients   []accepted
 	uploaded  uint64 // as in Connections
 	uploads   bool   // an outbound connection has unsent bytes
+	awaited   string // see Connections.AwaitedServer
 }
 
 // inspect finds the client connections among the sockets of a program that listens on port, and
@@ -119,9 +120,19 @@ func inspect(sockets map[uint32]holder, port uint16, processes []int) activity {
 		default:
 			found.uploaded += info.Bytes_sent
 			found.uploads = found.uploads || info.Notsent_bytes > 0
+			if awaitsResponse(info) {
+				found.awaited = max(found.awaited, c.remote.String()) // the same one each time
+			}
 		}
 	}
 	return found
+}
+
+// awaitsResponse reports whether the last data on an outbound connection was sent, and the server can still respond.
+func awaitsResponse(info *unix.TCPInfo) bool {
+	isOpen := info.State == unix.BPF_TCP_ESTABLISHED || info.State == unix.BPF_TCP_FIN_WAIT2
+	sentLast := info.Last_data_sent < info.Last_data_recv || info.Bytes_received == 0
+	return isOpen && info.Bytes_sent > 0 && sentLast
 }
 
 // isUnixClient reports whether a unix socket was accepted from another program. An accepted socket

@@ -43,7 +43,7 @@ func (i *instance) runningPath() string {
 // recordProgram writes the running file. It is called when the program starts, and again when its
 // container starts.
 func (i *instance) recordProgram(p *program) {
-	file := runningFile{Boot: bootID(), Groups: []group.Saved{p.group.Group.Saved()}, StopTimeout: i.machine.Service.StopTimeout}
+	file := runningFile{Boot: bootID(), Groups: []group.Saved{p.group.Group.Saved()}, StopTimeout: i.machine.StopTimeout()}
 	if container := p.group.container.Load(); container != nil {
 		file.Groups = append(file.Groups, container.Saved())
 	} else {

@@ -63,11 +63,15 @@ func openFile(ctx context.Context, path string) (store.Store, error) {
 }
 
 func newFileStore(path string, pragmas ...string) *database {
+	synchronous := "synchronous(EXTRA)" // with FULL, a power loss may undo the last transaction
+	if !atomicfile.CanSyncDir(filepath.Dir(path)) {
+		synchronous = "synchronous(FULL)" // EXTRA adds only that flush, whose error would fail each transaction
+	}
 	s := &database{pool: newFilePool("store "+path, path, url.Values{
 		"mode": {"rw"}, // only the create method may create the file
 		"_pragma": append(pragmas,
 			"journal_mode(DELETE)", // a WAL file could not be opened on a full disk
-			"synchronous(EXTRA)"),  // with FULL, a power loss may undo the last transaction
+			synchronous),
 	})}
 	s.checkFile = s.checkIntact
 	return s

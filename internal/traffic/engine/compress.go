@@ -167,7 +167,7 @@ func (l *loop) gatherResponse(ex *exchange, b []byte, end bool) bool {
 	}
 	if c.Last {
 		l.freeInput(node)
-		return l.endAttempt(ex, core.StageDone, core.NoFault, nil, len(b) == 0 && !end && l.reusable(ex))
+		return l.endResponse(ex, len(b) == 0 && !end && l.reusable(ex))
 	}
 	l.saveInput(node, b)
 	l.setResponseTimeouts(ex, ex.Settings().BodyTimeout)

@@ -190,7 +190,7 @@ func (l *loop) spliceResponse(ex *exchange) bool {
 			l.failAttempt(ex, core.StageBody, core.FaultClientGone, writeErrno)
 			return true
 		case body.Body.Done():
-			l.endAttempt(ex, core.StageDone, core.NoFault, nil, l.reusable(ex))
+			l.endResponse(ex, l.reusable(ex))
 			return true
 		}
 		l.setResponseTimeouts(ex, ex.Settings().BodyTimeout)

@@ -132,7 +132,7 @@ func TestSilenceOfTheFirstAddressIsNotReportedAsARefusal(t *testing.T) {
 }
 
 // A node that listens only on IPv4 always refuses at ::1. That must not turn its pause into a crash.
-func TestRefusalCountsOnlyIfNoAddressIsSilent(t *testing.T) {
+func TestRefusalCountsOnlyIfNoIPv4AddressIsSilent(t *testing.T) {
 	for name, c := range map[string]struct {
 		refusesAfter time.Duration // the first address
 		second       syscall.Errno // 0 for silence
@@ -157,6 +157,19 @@ func TestRefusalCountsOnlyIfNoAddressIsSilent(t *testing.T) {
 		if got := s.last().Fault; got != c.want {
 			t.Errorf("%s: fault = %v, want %v", name, got, c.want)
 		}
+	}
+}
+
+func TestRefusalCountsBesideASilentIPv6Address(t *testing.T) {
+	s := newTestLoop(t, oneTry, slowName+":80")
+	s.resolveTo("127.0.0.1", "::1")
+	s.dialsHang = true
+	s.client(1<<20, getRequest)
+	s.run(0, nil)
+	s.node(0).finishConnect(syscall.ECONNREFUSED)
+	s.run(5*time.Second, nil)
+	if got := s.last().Fault; got != core.FaultRefused {
+		t.Errorf("fault = %v, want %v", got, core.FaultRefused)
 	}
 }
 

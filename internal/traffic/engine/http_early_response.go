@@ -2,16 +2,19 @@ package engine
 
 import (
 	"bytes"
+	"errors"
 	"time"
 
+	"roost/internal/core"
 	"roost/internal/traffic/protocol/h1"
 )
 
 // A node may accept a request first, and read its body afterwards. The exchange ends with the response, so the node
-// would get only the start of the body. A short success therefore waits until the upload ends, or until the
-// ordinary timeout for a body expires: the listener's if the client pauses, and the pool's if the node does.
+// would get only the start of the body. A short success therefore waits until the upload ends. It becomes an error if the
+// ordinary timeout for a body expires first: the listener's if the client pauses, and the pool's if the node does.
 //
-// The upload does not simply outlast the response, because many clients stop sending once they have a response.
+// Any other success is forwarded at once, and the upload outlasts it. That is only second best, because many clients
+// stop sending once they have a response.
 
 // earlyResponse is the state of a response head that has arrived during the upload.
 type earlyResponse uint8
@@ -21,6 +24,7 @@ const (
 	responseHeld
 	responseDue // the wait is over, and readResponse has yet to run
 	responseResumed
+	responseEnded // a success has been forwarded in full, and the upload goes on
 )
 
 // maxRedirectHold is how long a redirect waits. Most lead to a login, so the upload is in vain.
@@ -30,8 +34,7 @@ const maxRedirectHold = 250 * time.Millisecond
 func (l *loop) holdResponse(ex *exchange, input []byte) bool {
 	node := ex.node
 	u := &ex.upload
-	isUploading := ex.sendingRequest() && !ex.InSubrequest() && !ex.withholdsBody()
-	if !isUploading || u.early != noEarlyResponse || node.isStream() || !isReceipt(&ex.res, input[ex.res.Size:]) {
+	if !ex.isUploading() || u.early != noEarlyResponse || node.isStream() || !isReceipt(&ex.res, input[ex.res.Size:]) {
 		return false
 	}
 	u.early = responseHeld
@@ -43,6 +46,11 @@ func (l *loop) holdResponse(ex *exchange, input []byte) bool {
 	l.limitUnsent(node)
 	l.extendHold(ex)
 	return true
+}
+
+// isUploading reports whether the node has yet to get a part of the client's body, and the client is sending it.
+func (ex *exchange) isUploading() bool {
+	return ex.sendingRequest() && !ex.InSubrequest() && !ex.withholdsBody()
 }
 
 // withholdsBody reports whether the client still waits for a 100 (Continue).
@@ -64,7 +72,7 @@ func (l *loop) armHold(ex *exchange, d time.Duration) {
 	l.arm(ex.node, d)
 }
 
-// holdTimeout ends the wait, unless the node still reads or has nothing to read. A socket becomes writable only after
+// holdTimeout ends the wait or the attempt, unless the node still reads or has nothing to read. A socket becomes writable only after
 // it has sent much.
 func (l *loop) holdTimeout(ex *exchange) {
 	timeout := ex.Settings().BodyTimeout
@@ -76,10 +84,47 @@ func (l *loop) holdTimeout(ex *exchange) {
 		l.armHold(ex, timeout)
 	case left > 0:
 		l.armHold(ex, left)
+	case ex.holdsSuccess():
+		l.failAttempt(ex, core.StageHead, core.FaultTimeout, errUploadUnread)
 	default:
 		l.endHold(ex)
 	}
 }
+
+var errUploadUnread = errors.New("the node responded with a success, but stopped reading the request body")
+
+// holdsSuccess reports whether a response waits that the client must not get before its upload is complete.
+func (ex *exchange) holdsSuccess() bool {
+	return ex.upload.early == responseHeld && ex.res.Status < 300
+}
+
+// holdsRedirect reports whether a response waits for which the upload is probably in vain.
+func (ex *exchange) holdsRedirect() bool {
+	return ex.upload.early == responseHeld && ex.res.Status >= 300
+}
+
+// endResponse is called when the last byte of a response has been forwarded. It ends the attempt, unless the upload
+// goes on. Like endAttempt, it always returns false, because there is no more to read.
+func (l *loop) endResponse(ex *exchange, reuse bool) bool {
+	isSuccess := ex.res.Status < 300 && !ex.GRPC() // the end of a gRPC response ends the call
+	if !isSuccess || !ex.isUploading() || ex.node.hasEnded() {
+		return l.endAttempt(ex, core.StageDone, core.NoFault, nil, reuse)
+	}
+	ex.upload.early = responseEnded
+	l.untrackResponse(ex, core.NoFault, nil)
+	l.setResponseTimeouts(ex, ex.Settings().BodyTimeout)
+	return false
+}
+
+// endIfUploaded ends an attempt whose upload has outlasted the response, once the node has got it all or takes no more.
+func (l *loop) endIfUploaded(ex *exchange) {
+	if !ex.sendingRequest() || ex.node.hasEnded() {
+		l.endAttempt(ex, core.StageDone, core.NoFault, nil, false)
+	}
+}
+
+// hasEnded reports whether the peer has closed its side of a connection, or has reset a stream.
+func (c *conn) hasEnded() bool { return c.hup || (c.isStream() && c.stream.err != nil) }
 
 // maxReceipt is the longest declared body of a response that waits. It fits a receive buffer that has started small.
 const maxReceipt = 8 << 10

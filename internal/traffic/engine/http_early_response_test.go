@@ -117,8 +117,8 @@ func TestEarlyResponseWaitsWhileABlockedSocketStillDelivers(t *testing.T) {
 	if len(e.client.out) > 0 {
 		t.Fatalf("the client received %q while the node still read, want no response yet", e.client.out)
 	}
-	if e.pass(nodePauseLimit); replyOn(e.client).status != 202 {
-		t.Errorf("after the node has stopped, the client received %q, want the 202", e.client.out)
+	if e.pass(nodePauseLimit); replyOn(e.client).status != 504 {
+		t.Errorf("after the node has stopped, the client received %q, want a 504", e.client.out)
 	}
 }
 
@@ -144,7 +144,7 @@ func TestEarlyResponseWaitsForAChunkedUploadBeyondTheHeadTimeout(t *testing.T) {
 	}
 }
 
-func TestUploadBelowTheLowestRateGetsItsEarlyResponse(t *testing.T) {
+func TestUploadBelowTheLowestRateGetsNoSuccess(t *testing.T) {
 	s := newSessionLoop(t, func(s *setup) {
 		s.listener.MinBodyRate = 240
 		s.listener.BodyTimeout = 5 * time.Second
@@ -155,8 +155,8 @@ func TestUploadBelowTheLowestRateGetsItsEarlyResponse(t *testing.T) {
 		e.client.receive([]byte("~"))
 		e.settle()
 	}
-	if got := replyOn(e.client); got != (reply{202, "ok", true}) {
-		t.Errorf("the client received %+v, want a complete 202", got)
+	if got := replyOn(e.client); got.status != 408 {
+		t.Errorf("the client received %+v, want a 408", got)
 	}
 }
 
@@ -165,10 +165,11 @@ func TestEarlyResponseWaitsForAPausedUploadUntilTheBodyTimeout(t *testing.T) {
 		sent      int
 		wait      time.Duration
 		meanwhile func(earlyExchange)
+		want      int
 	}{
-		"the node reads nothing":   {earlyBodySize, nodePauseLimit, func(earlyExchange) {}},
-		"the node resets":          {earlyBodySize, 0, func(e earlyExchange) { e.node.receiveReset() }},
-		"the client sends nothing": {50_000, clientPauseLimit, func(earlyExchange) {}},
+		"the node reads nothing":   {earlyBodySize, nodePauseLimit, func(earlyExchange) {}, 504},
+		"the node resets":          {earlyBodySize, 0, func(e earlyExchange) { e.node.receiveReset() }, 202},
+		"the client sends nothing": {50_000, clientPauseLimit, func(earlyExchange) {}, 408},
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := newEarlyLoop(t).respondEarly(202, c.sent)
@@ -180,11 +181,8 @@ func TestEarlyResponseWaitsForAPausedUploadUntilTheBodyTimeout(t *testing.T) {
 			if waited < c.wait {
 				t.Errorf("the exchange ended after %v, want %v", waited, c.wait)
 			}
-			if got := replyOn(e.client); got.status != 202 || !bytes.Contains(e.client.out, []byte("Connection: close")) || len(e.dialled) != 1 {
-				t.Errorf("after %d dials, the client received %q; want 1 dial, and the 202 with Connection: close", len(e.dialled), e.client.out)
-			}
-			if r := e.last(); r.Fault != core.NoFault && e.node.reset == 0 { // the fake kernel drops the body at a reset
-				t.Errorf("record = %+v, want no fault", r)
+			if got := replyOn(e.client); got.status != c.want || !bytes.Contains(e.client.out, []byte("Connection: close")) || len(e.dialled) != 1 {
+				t.Errorf("after %d dials, the client received %q; want 1 dial, and a %d with Connection: close", len(e.dialled), e.client.out, c.want)
 			}
 		})
 	}
@@ -234,6 +232,57 @@ func TestOnlyAShortEarlyResponseWaits(t *testing.T) {
 		s.node(0).receive([]byte("HTTP/1.1 " + response))
 		if s.settle(); (len(client.out) == 0) != wantWait {
 			t.Errorf("response %q: the client received %q at once; want a wait: %v", response, client.out, wantWait)
+		}
+	}
+}
+
+// respondAtLength lets a client send a part of its body, and the node send a whole response that is too long to wait.
+func (s *sessionLoop) respondAtLength(t *testing.T, status int) earlyExchange {
+	client := s.send(1<<20, fmt.Sprintf("POST /k HTTP/1.1\r\nHost: h\r\nContent-Length: %d\r\n\r\n%s", earlyBodySize, strings.Repeat("~", earlyBodySize/10)))
+	body := strings.Repeat("x", 20_000)
+	s.node(0).receive(fmt.Appendf(nil, "HTTP/1.1 %d Early\r\nContent-Length: %d\r\n\r\n%s", status, len(body), body))
+	s.settle()
+	if got := replyOn(client); got != (reply{status, body, true}) {
+		t.Fatalf("the client received a %d with %d bytes, want the whole response at once", got.status, len(got.body))
+	}
+	return earlyExchange{s, client, s.node(0)}
+}
+
+func TestUploadOutlastsALongSuccess(t *testing.T) {
+	e := newEarlyLoop(t).respondAtLength(t, 202)
+	for range 9 {
+		e.pass(clientPauseLimit - time.Second) // longer than the node may pause
+		e.client.receive(bytes.Repeat([]byte("~"), earlyBodySize/10))
+		e.settle()
+		e.makeRoom(earlyBodySize / 10)
+	}
+	if n := bytes.Count(e.node.out, []byte("~")); n != earlyBodySize || !e.node.closed || e.node.aborted {
+		t.Errorf("the node received %d bytes of the body, closed %v, reset %v; want %d and a graceful close", n, e.node.closed, e.node.aborted, earlyBodySize)
+	}
+	if r := e.last(); len(e.records) != 1 || r.Status != 202 || r.Fault != core.NoFault {
+		t.Errorf("records = %+v, want one 202 without a fault", e.records)
+	}
+}
+
+func TestUploadAfterALongResponseEnds(t *testing.T) {
+	for name, c := range map[string]struct {
+		status    int
+		meanwhile func(earlyExchange)
+		wait      time.Duration
+		want      core.Fault
+	}{
+		"it is no success": {413, func(earlyExchange) {}, 0, core.NoFault},
+		"the node resets":  {202, func(e earlyExchange) { e.node.receiveReset() }, 0, core.NoFault},
+		"the node reads no more": {202, func(e earlyExchange) { e.client.receive(bytes.Repeat([]byte("~"), earlyBodySize/2)) },
+			nodePauseLimit + time.Second, core.NoFault},
+		"the client sends no more": {202, func(earlyExchange) {}, clientPauseLimit + time.Second, core.FaultClientSlow},
+	} {
+		e := newEarlyLoop(t).respondAtLength(t, c.status)
+		c.meanwhile(e)
+		e.settle()
+		e.pass(c.wait)
+		if len(e.records) != 1 || e.last().Fault != c.want || !e.node.closed {
+			t.Errorf("%s: the node's connection is closed: %v; records = %+v; want one with the fault %v", name, e.node.closed, e.records, c.want)
 		}
 	}
 }

@@ -21,7 +21,8 @@ import (
 //	                       forwards large bodies without copying, and gatherResponse
 //	                       (compress.go) takes those that are compressed
 //	setResponseTimeouts    called after each part
-//	endAttempt             the response is complete or truncated (http_exchange.go)
+//	endResponse            the response is complete, but the upload may go on
+//	endAttempt             both are over, or one is truncated (http_exchange.go)
 
 var (
 	errNoResponse        = errors.New("the node closed the connection without a response")
@@ -41,6 +42,9 @@ func (l *loop) readResponse(node *conn) {
 	switch ex.upload.early {
 	case responseHeld:
 		return // continues after endHold
+	case responseEnded:
+		l.endIfUploaded(ex)
+		return
 	case responseDue:
 		if !l.resumeResponse(ex) {
 			return
@@ -229,7 +233,7 @@ func (l *loop) forwardResponse(ex *exchange, out, b []byte, end bool) bool {
 		return l.failAttempt(ex, core.StageBody, core.FaultProtocol, invalid)
 	case body.Body.Done():
 		l.freeInput(node)
-		return l.endAttempt(ex, core.StageDone, core.NoFault, nil, len(b) == 0 && !end && l.reusable(ex))
+		return l.endResponse(ex, len(b) == 0 && !end && l.reusable(ex))
 	case body.Stopping && ex.BetweenMessages():
 		return l.stopResponse(ex)
 	case end && body.Body.EOF() == nil: // this body is delimited by the connection's close

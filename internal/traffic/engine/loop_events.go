@@ -162,6 +162,8 @@ func (l *loop) nodeTimeout(ex *exchange) {
 	u := &ex.upload
 	uploads := !u.complete && l.now.Sub(u.lastProgress) < ex.Settings().BodyTimeout
 	switch {
+	case u.withheld:
+		l.checkStart(ex)
 	case u.early == responseHeld || u.early == responseDue:
 		l.holdTimeout(ex)
 	case ex.node.writeBlocked() && ex.phase == phaseResponseHead: // nodeWriteTimeout includes the time for the head
@@ -175,6 +177,7 @@ func (l *loop) nodeTimeout(ex *exchange) {
 			l.arm(ex.client, ex.limits.send)
 		}
 	case ex.awaitsWorker(): // the node is not being read; pieceEncoded restarts the timeout
+	case u.early == responseEnded: // uploadTimeout limits the client's pause
 	case ex.phase == phaseResponseBody && uploads: // in bidirectional streaming, one side may be idle
 		l.arm(ex.node, ex.Settings().BodyTimeout)
 	case ex.phase == phaseResponseBody:

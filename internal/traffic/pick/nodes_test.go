@@ -31,6 +31,8 @@ func setState(p *core.PoolView, ref core.NodeRef, states ...string) {
 			n.Declines = true
 		case "connects":
 			n.Connects = true
+		case "may return":
+			n.MayReturn = true
 		case "in grace":
 			n.InGrace = true
 		case "draining":
@@ -297,6 +299,19 @@ func TestLastResortSkipsNodesThatWereTakenAway(t *testing.T) {
 	setState(p, 0, "ejected")
 	p.Settings.RefuseUnhealthy = true
 	refused(t, p, key("k"), &pick.Request{}, core.PoolEmpty)
+}
+
+func TestNodeThatDeclinesItsCheckIsTriedOnlyForReads(t *testing.T) {
+	sessions, memory := sessionPool(t, core.NewKeysAuto, 1)
+	memory.Put(pick.HashOf(sessions, key("k")), 0, 0, now)
+	for _, p := range []*core.PoolView{pool(t, shared, 1), pool(t, core.Policy{Homes: 1, Owner: core.Available}, 1), sessions} {
+		setState(p, 0, "ejected", "dead")
+		begin(t, p, key("k"), &pick.Request{}, 0, core.WhyLastResort)
+		setState(p, 0, "declines")
+		begin(t, p, key("k"), &pick.Request{OnlyReads: true}, 0, core.WhyLastResort)
+		refused(t, p, key("k"), &pick.Request{}, core.PoolEmpty)
+		refused(t, p, nil, &pick.Request{}, core.PoolEmpty)
+	}
 }
 
 func TestPinnedOrUnspreadKeyHasNoSpread(t *testing.T) {

@@ -205,6 +205,34 @@ func TestSessionLeavesANodeInGraceThatHasJustRefused(t *testing.T) {
 	}
 }
 
+func TestOnlyAnIssuedIDWaitsForANodeThatMayReturn(t *testing.T) {
+	const own, other = 2, 1
+	p, m := sessionPool(t, core.NewKeysAuto, equal(3)...)
+	id := func(name string) *core.Key { return &core.Key{Bytes: []byte(name), MayBeID: true} }
+	hash := func(name string) core.KeyHash { return pick.HashOf(p, key(name)) }
+	m.Learn(hash("issued"), own, now)
+	m.Put(hash("issued"), own, 0, now)
+	m.Put(hash("chosen"), own, 0, now)
+	m.Put(hash("moved"), other, 0, now)
+	m.Put(hash("moved"), own, 0, now)
+	m.Put(hash("moved"), own, 0, now)
+
+	r := &pick.Request{}
+	begin(t, p, id("issued"), r, own, core.WhyRemembered)
+	refused(t, p, id("issued"), r, core.IssuerAway) // its attempt has failed
+	setState(p, own, "ejected", "may return")
+	refused(t, p, id("issued"), r, core.IssuerAway)
+	for _, k := range []*core.Key{id("chosen"), id("moved"), key("issued")} { // the last is a cookie
+		if got := visit(t, p, k, 0, now); got == own {
+			t.Errorf("%+v went to its failed node, want another", k)
+		}
+	}
+	p.Nodes[own].MayReturn = false
+	if got := visit(t, p, id("issued"), 0, now); got == own {
+		t.Error("after the grace, the ID went to its failed node, want another")
+	}
+}
+
 func TestNewSessionReadsOnlyOneRowOfNodes(t *testing.T) {
 	const rnd = 0x1234_5678_9abc_def0
 	p, _ := sessionPool(t, core.NewKeysByLoad, equal(sized(20, 1000))...)

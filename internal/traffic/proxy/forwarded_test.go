@@ -69,7 +69,7 @@ func TestNoPortIsDerivedFromAHostThatARuleReplaces(t *testing.T) {
 	}
 }
 
-func TestForwardedPortIsThatOfTheForwardedHost(t *testing.T) {
+func TestForwardedPortIsDerivedOnlyForADirectClient(t *testing.T) {
 	for _, c := range []struct {
 		w                  *world
 		host, fields, want string
@@ -81,10 +81,10 @@ func TestForwardedPortIsThatOfTheForwardedHost(t *testing.T) {
 		{newWorld(t), "192.0.2.1", "A: b", ""},
 		{behindProxy(t, core.TrustX, core.ForwardX), "h:8080", "X-Forwarded-Port: 443", "443"},
 		{behindProxy(t, core.TrustX, core.ForwardX), "h:8080", "X-Forwarded-Host: shop", ""},
-		{behindProxy(t, core.TrustX, core.ForwardX), "h:8080", "X-Forwarded-Host: shop:8443, inner:1", "8443"},
-		{behindProxy(t, core.TrustX, core.ForwardX), "h:8080", "X_Forwarded_Port: 1", "8080"},
+		{behindProxy(t, core.TrustX, core.ForwardX), "h:8080", "X-Forwarded-Host: shop:8443, inner:1", ""},
+		{behindProxy(t, core.TrustX, core.ForwardX), "h:8080", "X_Forwarded_Port: 1", ""},
 		{behindProxy(t, core.TrustX, core.ForwardOff), "h:8080", "A: b", ""},
-		{behindProxy(t, core.TrustRFC, core.ForwardX), "h:8080", "Forwarded: for=203.0.113.9;host=\"shop:8443\"\r\nX-Forwarded-Port: 1", "8443"},
+		{behindProxy(t, core.TrustRFC, core.ForwardX), "h:8080", "Forwarded: for=203.0.113.9;host=\"shop:8443\"\r\nX-Forwarded-Port: 1", ""},
 	} {
 		var ports []string
 		for line := range strings.SplitSeq(c.w.request(lines("GET / HTTP/1.1", "Host: "+c.host, c.fields)), "\r\n") {

@@ -24,6 +24,8 @@ type LocalReply struct {
 // Failed returns the reply to a request whose last attempt failed.
 func (x *Exchange) Failed() LocalReply {
 	switch {
+	case x.flags.starting:
+		return startingReply()
 	case x.fault == core.FaultClientSlow:
 		return lateBodyReply(x.flags.slow)
 	case x.fault == core.FaultClientFrames:
@@ -143,6 +145,7 @@ const (
 	noContent bodyForm = iota
 	routeContent
 	challengeResponse
+	waitingPage
 	errorPage
 	errorText
 	errorJSON
@@ -163,6 +166,9 @@ func (x *Exchange) formOf(r LocalReply) bodyForm {
 	if x.flags.challenge {
 		return challengeResponse
 	}
+	if x.flags.starting {
+		return waitingPage
+	}
 	html, plain := x.acceptedText()
 	switch {
 	case html && r.Status >= 400 && x.listener.Settings.ErrorPage != "":
@@ -181,6 +187,8 @@ func (x *Exchange) appendContentFields(dst []byte, form bodyForm) []byte {
 		return dst
 	case routeContent:
 		return h1.AppendField(dst, "Content-Type", x.Record.Route.Reply.Type)
+	case waitingPage: // the reload itself waits, so a pause would only delay the program's page
+		dst = append(dst, "Content-Type: text/html; charset=utf-8\r\nRefresh: 0\r\n"...)
 	case errorPage:
 		dst = append(dst, "Content-Type: text/html; charset=utf-8\r\n"...)
 	case errorText, challengeResponse:
@@ -197,6 +205,8 @@ func (x *Exchange) appendBody(dst []byte, r LocalReply, form bodyForm) []byte {
 		return append(dst, x.Record.Route.Reply.Body...)
 	case challengeResponse:
 		return append(dst, r.Text...)
+	case waitingPage:
+		return append(dst, startingPage...)
 	case errorPage:
 		return x.appendErrorPage(dst, r)
 	case errorText:

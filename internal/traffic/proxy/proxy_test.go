@@ -103,7 +103,7 @@ func TestForwardingFieldsByStyleAndTrust(t *testing.T) {
 		{"both, untrusted", core.ForwardBoth, false, x + f},
 		{"off, untrusted", core.ForwardOff, false, ""},
 		{"X, trusted", core.ForwardX, true, "X-Forwarded-Proto: https\r\nX-Real-IP: 203.0.113.9\r\n" +
-			"X-Forwarded-For: 203.0.113.9, 10.1.1.1, 10.1.1.2, 192.0.2.7\r\nX-Forwarded-Host: h:8080\r\nX-Forwarded-Port: 8080\r\n"},
+			"X-Forwarded-For: 203.0.113.9, 10.1.1.1, 10.1.1.2, 192.0.2.7\r\nX-Forwarded-Host: h:8080\r\n"},
 		{"Forwarded, trusted", core.ForwardRFC, true, strings.Join(inbound[:4], "\r\n") + "\r\n" + `Forwarded: for=10.1.1.2;host="h:8080";proto=https, ` + f[len("Forwarded: "):]},
 		{"off, trusted", core.ForwardOff, true, strings.Join(inbound[:4], "\r\n") + "\r\n"},
 	} {

@@ -76,6 +76,7 @@ func (c *roostCheck) run() {
 		if !result.OK {
 			result.Reason = "the check failed"
 			result.MachineAnswered = found == checkRefused || found == checkFails
+			result.Declined = found == checkFails
 			result.NotListening = found == checkRefused
 			result.Connected = found == checkFails || found == checkHangs
 		}

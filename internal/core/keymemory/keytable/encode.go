@@ -135,7 +135,7 @@ func combine(ours, theirs state, key uint64, now tick) state {
 	}
 	detail := later.detail()
 	if m := later.marks(); m != 0 {
-		detail = (m&replaced | ours.marks()&theirs.marks()).detail()
+		detail = (m&(replaced|moved) | ours.marks()&theirs.marks()).detail()
 	}
 	return newState(later.at(), key, ours.hint(), detail)
 }

@@ -9,6 +9,7 @@ const (
 	guessed  marks = 1 << iota // the balancer chose the node for a key that it did not know
 	unused                     // no request has had the key since it was added
 	replaced                   // the client has received another key in its place
+	moved                      // the node was a guess at first, so no node has issued the key
 
 	// offered marks a cookie that names its node, until the client returns it. Its entry only counts the
 	// session. No other learned key has both marks, because only a key in use can be replaced.
@@ -27,11 +28,14 @@ func (m marks) detail() uint16 {
 }
 
 func (s state) marks() marks {
-	if m := marks(s.detail() - maxSize); m <= guessed|unused|replaced {
+	if m := marks(s.detail() - maxSize); m <= guessed|unused|replaced|moved {
 		return m
 	}
 	return 0
 }
+
+// isIssued reports whether a node has issued the key.
+func (m marks) isIssued() bool { return m&(guessed|moved) == 0 }
 
 // certainty ranks entries that name different nodes for a key. A guess yields to a learned node, and
 // a learned node to a node that the session has used or moved to.

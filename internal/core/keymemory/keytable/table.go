@@ -205,6 +205,8 @@ type Result struct {
 	Age   time.Duration // since the key's last request
 	Size  int64         // of the last request's body, rounded down to KiB
 	Free  bool          // the key is certainly new, and there is room for it
+
+	Issued bool // for a session: a node has issued the key
 }
 
 // Get looks up a key.
@@ -212,7 +214,7 @@ func (t *Table) Get(key uint64, life Lifetime, now mono.Time) Result {
 	at := tickOf(now)
 	if _, e := t.find(key, life, at); e != nil && e.load().marks() != withdrawn {
 		s := e.load()
-		return Result{Found: true, Node: Node{uint32(e.choice.Load()), s.hint()}, Age: s.at().age(at), Size: s.size()}
+		return Result{Found: true, Node: Node{uint32(e.choice.Load()), s.hint()}, Age: s.at().age(at), Size: s.size(), Issued: s.marks().isIssued()}
 	}
 	free := !t.ByTable.Load()
 	if last := t.level(baseLevels - 1); free && last != nil {
@@ -243,11 +245,14 @@ func (t *Table) Put(key uint64, node Node, size int64, life Lifetime, now mono.T
 		}
 	} else if last := e.load(); uint32(e.choice.Load()) == node.Tag {
 		if life.Sessions {
-			detail = (last.marks() & guessed).detail()
+			detail = (last.marks() & (guessed | moved)).detail()
 		}
 		l.update(e, key, node.Hint, detail, life, at)
 		return max(size-last.size(), 0)
 	} else {
+		if life.Sessions && !last.marks().isIssued() {
+			detail = moved.detail()
+		}
 		l.move(e, key, node, detail, at)
 		return size
 	}

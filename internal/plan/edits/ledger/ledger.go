@@ -210,6 +210,22 @@ func (l *Ledger) Mend() (before, after *core.Edits, err error) {
 	return before, after, unavailable(err)
 }
 
+// Replace stores and applies the edits that change makes of a shallow copy of the current ones. The store must not be shared.
+func (l *Ledger) Replace(change func(*core.Edits) error) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	before := l.Edits()
+	next := withRevision(before, before.Rev+1)
+	err := change(next)
+	if err == nil && l.Merges() {
+		next, err = l.mark(before, next)
+	}
+	if err != nil {
+		return err
+	}
+	return unavailable(l.commit(next))
+}
+
 // RevisionMoved returns the error for a conditional change whose revision is not the current one.
 func RevisionMoved(current uint64) error {
 	return &core.ChangeError{Code: core.CodeRevisionChanged, Text: fmt.Sprintf("another change was made in the meantime; the ETag is now \"%d\": review the current state and try again", current)}

@@ -291,6 +291,20 @@ func revision(mine, theirs uint64, asMine, asTheirs bool) uint64 {
 	return max(mine, theirs) + 1
 }
 
+// Union returns first with those edits of second whose subjects first lacks. It ignores their marks.
+func Union(first, second *core.Edits) (*core.Edits, error) {
+	all, err := byKey(&core.Edits{Pools: second.Pools})
+	if err != nil {
+		return nil, err
+	}
+	own, err := byKey(&core.Edits{Pools: first.Pools})
+	if err != nil {
+		return nil, err
+	}
+	maps.Copy(all, own)
+	return toEdits(all, first.Rev, 0)
+}
+
 func toEdits(edits map[core.EditKey]stampedEdit, rev, lastMerge uint64) (*core.Edits, error) {
 	records := make([]store.Record, 0, len(edits))
 	marks := make(map[core.EditKey]core.Stamp, len(edits))

@@ -318,10 +318,20 @@ func (o Options) connect(ctx context.Context, d *net.Dialer, network, addr strin
 
 // dialer returns the dialer for t. A probe is too short for keep-alive, whose options cost four system calls.
 func dialer(t *core.Target) *net.Dialer {
-	if t.Settings.AllowLinkLocal {
-		return &net.Dialer{KeepAlive: -1}
-	}
-	return &net.Dialer{KeepAlive: -1, Control: refuseForbidden}
+	return &net.Dialer{KeepAlive: -1, Control: func(network, addr string, c syscall.RawConn) error {
+		if err := refuseForbidden(network, addr, c); err != nil && !t.Settings.AllowLinkLocal {
+			return err
+		}
+		if isBare(t) && strings.HasPrefix(network, "tcp") {
+			return c.Control(func(socket uintptr) { withholdAck(int(socket)) })
+		}
+		return nil
+	}}
+}
+
+// isBare reports whether the check of t sends nothing on its connection.
+func isBare(t *core.Target) bool {
+	return t.Settings.Kind == core.HealthTCP && t.Settings.TLS == nil && t.Settings.SendProxy == 0
 }
 
 // refuseForbidden is a net.Dialer.Control function that rejects forbidden addresses. It runs after

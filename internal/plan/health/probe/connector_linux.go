@@ -165,7 +165,7 @@ func (c *connector) begin(ctx context.Context, k plainProbe) {
 	t := &k.schedule.target
 	k.deadline = mono.Now().Add(t.Settings.Timeout)
 	var err error
-	if k.socket, err = connectTo(k.addr); err != nil {
+	if k.socket, err = connectTo(k.addr, isBare(t)); err != nil {
 		k.err = connectionError{explain(ctx, t, connectStep, err)}
 		c.ended = append(c.ended, k)
 		return

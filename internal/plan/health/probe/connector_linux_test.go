@@ -178,18 +178,6 @@ func TestConnectorAgreesWithProbesOnGoroutines(t *testing.T) {
 	}
 }
 
-func TestNodeGetsAnOrdinaryConnectionFromATCPCheck(t *testing.T) {
-	ends := make(chan error, 1)
-	addr := rawNode(t, "127.0.0.1:0", func(c *net.TCPConn) {
-		_, err := c.Read(make([]byte, 1))
-		ends <- err
-	})
-	runConnector(t, plainTarget("n", addr, core.HealthTCP, longTimeout))
-	if err := <-ends; err != io.EOF {
-		t.Errorf("the node's read ends with %v, want EOF", err)
-	}
-}
-
 func TestHangingProbesDelayNoOtherAndCanBeReplaced(t *testing.T) {
 	good := rawNode(t, "127.0.0.1:0", responds("HTTP/1.1 204 OK\r\n\r\n", endsWithClose))
 	var hanging sync.WaitGroup

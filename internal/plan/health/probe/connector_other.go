@@ -15,3 +15,6 @@ func startConnector(context.Context, *Prober, *sync.WaitGroup) *connector { retu
 func (*connector) add(*schedule) bool { return false }
 func (*connector) flush()             {}
 func (*connector) interrupt()         {}
+
+// withholdAck needs an option of Linux.
+func withholdAck(int) {}

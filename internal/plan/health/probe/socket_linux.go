@@ -23,20 +23,31 @@ func socketAddress(addr netip.AddrPort) (raw unix.RawSockaddrInet6, size uint32)
 	return raw, unix.SizeofSockaddrInet4
 }
 
-// connectTo returns a non-blocking socket that has begun to connect.
-func connectTo(addr netip.AddrPort) (socket int, err error) {
+// connectTo returns a non-blocking socket that has begun to connect. bare is the result of isBare.
+func connectTo(addr netip.AddrPort, bare bool) (socket int, err error) {
 	raw, size := socketAddress(addr)
 	socket, err = unix.Socket(int(raw.Family), unix.SOCK_STREAM|unix.SOCK_NONBLOCK|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return -1, err
 	}
-	// Turning TCP_QUICKACK off would save a packet, but a SYN proxy opens its window only after the handshake's own ACK.
+	if bare {
+		withholdAck(socket)
+	}
 	_, _, errno := syscall.RawSyscall(unix.SYS_CONNECT, uintptr(socket), uintptr(unsafe.Pointer(&raw)), uintptr(size))
 	if errno != 0 && errno != unix.EINPROGRESS && errno != unix.EINTR {
 		unix.Close(socket)
 		return -1, errno
 	}
 	return socket, nil
+}
+
+// withholdAck makes a new socket delay the last packet of its handshake, and send a reset when it is closed. The node's
+// program then never gets the connection. MySQL and MariaDB would count it as aborted, and in the end block this host.
+//
+// A check that sends data must not do this, because a SYN proxy opens its window only after that packet.
+func withholdAck(socket int) {
+	unix.SetsockoptInt(socket, unix.IPPROTO_TCP, unix.TCP_QUICKACK, 0)
+	unix.SetsockoptLinger(socket, unix.SOL_SOCKET, unix.SO_LINGER, &unix.Linger{Onoff: 1})
 }
 
 // connectError returns the outcome of a connect to addr, for which poll has returned events.

@@ -117,6 +117,9 @@ func methods(k any) ([]jwt.SigningMethod, error) {
 }
 
 func findMethod(methods []jwt.SigningMethod, alg string) jwt.SigningMethod {
+	if alg == "Ed25519" { // the name that replaces EdDSA (RFC 9864, 2.2)
+		alg = jwt.SigningMethodEdDSA.Alg()
+	}
 	for _, m := range methods {
 		if m.Alg() == alg {
 			return m

@@ -122,6 +122,21 @@ func TestEveryAlgorithmIsVerifiedByItsOwnTypeOfKeyOnly(t *testing.T) {
 	}
 }
 
+func TestEd25519IsVerifiedUnderBothItsNames(t *testing.T) {
+	is := newIssuer(t)
+	for _, ofKey := range []string{"", "EdDSA", "Ed25519"} {
+		ks, err := NewKeys([]VerifyKey{{Alg: ofKey, Material: is.public("EdDSA")}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, ofToken := range []string{"EdDSA", "Ed25519"} {
+			if !ks.Verify(sign(t, "EdDSA", is.private("EdDSA"), map[string]any{"alg": ofToken}, jwt.MapClaims{}), now) {
+				t.Errorf("a key for %q does not verify a token of %s", ofKey, ofToken)
+			}
+		}
+	}
+}
+
 func TestPublicKeyAsHMACSecretAndAlgNoneAreRejected(t *testing.T) {
 	is := newIssuer(t)
 	der, err := x509.MarshalPKIXPublicKey(&is.rsa.PublicKey)

@@ -1,0 +1,79 @@
+package e2e
+
+import (
+	"fmt"
+	"net/http"
+	"os"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"roost/internal/testkit/waittest"
+)
+
+// replaceProgram makes d run another node.js program.
+func (d *deployedService) replaceProgram(t *testing.T, text string) {
+	files(d.dir).write(t, "site.js", []byte(text))
+}
+
+func (d *deployedService) awaitFile(t *testing.T, name string) {
+	t.Helper()
+	waittest.For(t, "the file "+name, func() bool { _, err := os.Stat(d.dir + "/" + name); return err == nil })
+}
+
+func TestBrowserSeesAPageWhileAServiceStarts(t *testing.T) {
+	t.Parallel()
+	page := startChromium(t).newTab(t)
+	d := newDeployedService(t, true, nil)
+	d.replaceProgram(t, `const fs = require("fs"); let visits = 0
+const server = require("http").createServer((q, a) => a.end(q.url == "/once" ? "visit " + ++visits : "other"))
+const released = f => fs.existsSync(__dirname + "/hold") ? setTimeout(released, 10, f) : f()
+released(() => server.listen(3000))`)
+	d.hold(t)
+	d.serve(t, "v1", 0)
+	crawled := make(chan string, 1)
+	go func() {
+		req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+d.address+"/", nil)
+		req.Header.Set("Accept", "text/html")
+		resp, err := http.DefaultTransport.RoundTrip(req)
+		if err == nil {
+			resp.Body.Close()
+			crawled <- resp.Status
+		}
+	}()
+	page.open("http://" + d.address + "/once#section")
+	page.await(`document.querySelector("h1").innerText == "This service is starting"`)
+	page.eval(`window.isFirstPage = true`, nil)
+	page.await(`!window.isFirstPage && document.querySelector("h1")`) // it has reloaded itself
+	os.Remove(d.dir + "/hold")
+	page.await(`document.body.innerText == "visit 1"`) // the program has got none of the earlier requests
+	if got := waittest.Receive(t, "the other client's response", crawled, func(string) bool { return true }); got != "200 OK" {
+		t.Errorf("a client that is no browser got %s, want 200 OK", got)
+	}
+}
+
+func TestIdleServiceFinishesItsJobAndSavesItsData(t *testing.T) {
+	t.Parallel()
+	var responded atomic.Bool
+	slow := newNode(t, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
+		time.Sleep(3 * time.Second) // the input: three times idle.stop
+		responded.Store(true)
+	}))
+	d := newDeployedService(t, false, map[string]any{"idle": map[string]any{"stop": "1s", "cpu": "50%"}})
+	d.replaceProgram(t, fmt.Sprintf(`const fs = require("fs"), http = require("http")
+http.createServer((q, a) => a.setHeader("Connection", "close").end(() =>
+	http.get("http://%s", r => r.resume()))).listen(3000)
+process.on("SIGTERM", () => {
+	setInterval(() => fs.appendFileSync(__dirname + "/data", "x".repeat(2000)), 100)
+	setTimeout(() => { fs.writeFileSync(__dirname + "/saved", ""); process.exit() }, 12000)
+})`, slow))
+	d.serve(t, "v1", 0)
+	if _, _, err := do(newClient(t, false), http.MethodGet, "http://"+d.address, nil); err != nil {
+		t.Fatal(err)
+	}
+	d.awaitFile(t, "data")
+	if !responded.Load() {
+		t.Error("the program got SIGTERM while its job waited")
+	}
+	d.awaitFile(t, "saved")
+}

@@ -1,0 +1,56 @@
+package proxy
+
+import (
+	"errors"
+	"time"
+
+	"roost/internal/core/mono"
+	"roost/internal/traffic/protocol/h1"
+)
+
+// A browser shows nothing while it waits for a service to start. So a navigation that has waited for startingWait gets a page
+// which says so, and reloads itself. Until the program is ready, the request is not sent, because the program would
+// otherwise get each reload, and a link may work only once.
+
+const startingWait = 2 * time.Second
+
+// ErrStillStarting ends the attempt of a navigation that gets the page.
+var ErrStillStarting = errors.New("the service's program is not ready yet")
+
+const startingPage = `<!doctype html>
+<html lang="en">
+<meta name="viewport" content="width=device-width, initial-scale=1">
+<meta name="color-scheme" content="light dark">
+<title>Starting…</title>
+<body style="font-family: system-ui, sans-serif; text-align: center; margin: 20vh 1em">
+<h1>This service is starting</h1>
+<p>The page will load by itself as soon as the service is ready.</p>
+`
+
+// AwaitsStart reports whether the request is a navigation whose node is a local service that is not ready.
+func (x *Exchange) AwaitsStart() bool {
+	local := x.Attempt.Live.Local.Load()
+	return local != nil && local.Unready.Load() && x.isNavigation()
+}
+
+// HasWaitedForStart reports whether such a request should get the page now.
+func (x *Exchange) HasWaitedForStart(now mono.Time) bool {
+	return now.Sub(x.Record.Start) >= startingWait
+}
+
+// isNavigation reports whether a browser is loading a page. Accept does not show that, because many programs list text/html.
+// Browsers send Sec-Fetch-Mode only over HTTPS and to localhost.
+func (x *Exchange) isNavigation() bool {
+	isPlainGet := x.method == h1.GET && x.BodyDone() && !x.upgrade
+	if !isPlainGet || x.InSubrequest() || x.sendToAll {
+		return false
+	}
+	if mode := fieldValue(x.head, x.text, "sec-fetch-mode"); mode != "" {
+		return mode == "navigate"
+	}
+	return fieldValue(x.head, x.text, "upgrade-insecure-requests") == "1"
+}
+
+func startingReply() LocalReply {
+	return LocalReply{503, "service_starting", "the service is starting"}
+}
