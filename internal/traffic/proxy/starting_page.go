@@ -17,6 +17,7 @@ const startingWait = 2 * time.Second
 // ErrStillStarting ends the attempt of a navigation that gets the page.
 var ErrStillStarting = errors.New("the service's program is not ready yet")
 
+// startingPage is sent with a Refresh field. For a URL with a fragment, that only scrolls, so a script reloads the page.
 const startingPage = `<!doctype html>
 <html lang="en">
 <meta name="viewport" content="width=device-width, initial-scale=1">
@@ -25,6 +26,7 @@ const startingPage = `<!doctype html>
 <body style="font-family: system-ui, sans-serif; text-align: center; margin: 20vh 1em">
 <h1>This service is starting</h1>
 <p>The page will load by itself as soon as the service is ready.</p>
+<script>if (location.href.includes("#")) location.reload()</script>
 `
 
 // AwaitsStart reports whether the request is a navigation whose node is a local service that is not ready.
