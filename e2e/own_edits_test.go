@@ -86,7 +86,7 @@ func TestServeTakesItsSocketFromTheVariable(t *testing.T) {
 	t.Parallel()
 	first := serve(t, "--nodes", "127.0.0.1:1")
 	own := filepath.Join(shortDir(t), "own.sock")
-	for variable, takesIt := range map[string]bool{own: true, filepath.Join(first.state, "roost.sock"): false} {
+	for variable, takesIt := range map[string]bool{own: true, filepath.Join(first.state, "roost.sock"): false, own + ".d/roost.sock": false} {
 		state := shortDir(t)
 		cmd := exec.Command("env", "ROOST_SOCKET="+variable, roostBinary(t), "serve", "--listen", "127.0.0.1:0", "--admin", "off", "--nodes", "second=127.0.0.1:1")
 		launchCommand(t, cmd, state, "").serving(t, 1)

@@ -46,7 +46,7 @@ func demoCommand() *cobra.Command {
 
 // balance runs a real balancer for the demo, configured as if by flags.
 func balance(ctx context.Context, nodes []demo.Node, listening func(addr string)) error {
-	f := config.Flags{Listen: []string{"127.0.0.1:0"}, State: "off", Admin: "off"}
+	f := config.Flags{Listen: []string{"127.0.0.1:0"}, State: "off", Admin: "off", Socket: "off"}
 	for _, n := range nodes {
 		f.Nodes = append(f.Nodes, n.Name+"="+n.Addr)
 	}

@@ -43,7 +43,7 @@ func (a *adminDraft) read(d *decoder, v value, cfg *core.Config) {
 			d.oneOrMore(v, maxList, func(v value) { readAdminName(d, v, conf) })
 		}, doc: "Names that requests to the admin listener may have in `Host`, besides IP addresses, `localhost` and the host in `listen`. Other names are refused, which protects against DNS rebinding."},
 		setting{name: "socket", kind: "file, or off", nested: true, read: func(v value) { a.readSocket(d, v, cfg) },
-			doc: "The unix socket for the command line. It needs no token, only the permission to open the file. The default is `$ROOST_SOCKET`, unless that lies beside the database of another balancer. Otherwise it is `roost.sock` in the runtime directory that systemd made (`$RUNTIME_DIRECTORY`), or else in `state`, and with `state: off` there is none."},
+			doc: "The unix socket for the command line. It needs no token, only the permission to open the file. The default is `$ROOST_SOCKET`, unless its directory is missing or has the database of another balancer. Otherwise it is `roost.sock` in the runtime directory that systemd made (`$RUNTIME_DIRECTORY`), or else in `state`, and with `state: off` there is none."},
 		setting{name: "token", kind: "file", nested: true, read: func(v value) { a.readToken(d, v, cfg) },
 			doc: "The file with the bearer token. Roost creates it at a start or reload if it does not exist, so removing it and running `roost reload` revokes the token and all web logins. The default is `admin.token` in `state`."},
 		d.toggle("open_metrics", "false", &conf.OpenMetrics, "Serve `/metrics` without a token. Off by default, because the names of pools and nodes reveal your infrastructure."),
@@ -137,7 +137,7 @@ func (a *adminDraft) readSocket(d *decoder, v value, cfg *core.Config) {
 		return
 	case ok:
 		name = d.fileName(v)
-	case d.socket != "" && !d.isInOtherState(d.socket, cfg):
+	case d.socket != "" && !d.isForOtherBalancer(d.socket, cfg):
 		name = d.socket
 		v.setEffective(name)
 	case cfg.State == "":
@@ -162,15 +162,18 @@ func (a *adminDraft) readSocket(d *decoder, v value, cfg *core.Config) {
 	cfg.Admin.Socket = name
 }
 
-// isInOtherState reports whether a socket is in the state directory of another balancer. A shell that has ROOST_SOCKET set for
-// one balancer may start a second.
-func (d *decoder) isInOtherState(socket string, cfg *core.Config) bool {
+// isForOtherBalancer reports whether a socket is in the state directory of another balancer, or in a directory that has yet
+// to be made. A shell that has ROOST_SOCKET set for one balancer may start a second.
+func (d *decoder) isForOtherBalancer(socket string, cfg *core.Config) bool {
 	dir := filepath.Dir(socket)
-	if dir == cfg.State || filepath.Base(socket) != socketName {
+	if dir == cfg.State {
 		return false
 	}
+	if _, err := d.stat(dir); err != nil {
+		return true
+	}
 	_, err := d.stat(filepath.Join(dir, databaseName))
-	return err == nil
+	return err == nil && filepath.Base(socket) == socketName
 }
 
 func (a *adminDraft) readToken(d *decoder, v value, cfg *core.Config) {
