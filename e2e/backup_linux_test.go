@@ -116,6 +116,10 @@ func TestBackupOfTheGuideRestoresABalancer(t *testing.T) {
 	orders := authority.Orders()
 
 	second := newBackupMachine(t)
+	second.etc = first.etc // the file has the same path on both machines
+	if err := os.RemoveAll(first.etc); err != nil {
+		t.Fatal(err)
+	}
 	second.run(t, dir, blocks[1][1])
 	launchIn(t, 2, second.state, admin, "-c", filepath.Join(second.etc, "roost.yaml"))
 	if _, err := authority.Handshake(secure, "shop.test"); err != nil || authority.Orders() != orders {

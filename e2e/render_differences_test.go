@@ -67,7 +67,7 @@ func comparedRequests() []comparedRequest {
 		{name: "trusted proxy", from: "127.0.0.2", head: forwarded, want: "X-Forwarded-For=192.0.2.1,192.0.2.2,127.0.0.2 X-Forwarded-Host=outer.test X-Forwarded-Port=443 X-Forwarded-Proto=https"},
 		{name: "forged port", head: get + ":8080\nX-Forwarded-Port: 1", want: "X-Forwarded-Host=a.test:8080 X-Forwarded-Port=8080 "},
 		{name: "trusted port", from: "127.0.0.2", head: get + ":8080\nX-Forwarded-Port: 1", want: "X-Forwarded-Port=1 "},
-		{name: "trusted host with port", from: "127.0.0.2", head: get + ":8080\nX-Forwarded-Host: outer.test:8443", want: "X-Forwarded-Port=8443 "},
+		{name: "trusted host with port", from: "127.0.0.2", head: get + ":8080\nX-Forwarded-Host: outer.test:8443", want: "X-Forwarded-Host=outer.test:8443 X-Forwarded-Proto"},
 		{name: "trusted host without port", from: "127.0.0.2", head: get + ":8080\nX-Forwarded-Host: outer.test", want: "X-Forwarded-Host=outer.test X-Forwarded-Proto"},
 		{name: "replaced forwarded host", head: "GET /public HTTP/1.1\nHost: a.test:8080\nX-Forwarded-Port: 1", want: "X-Forwarded-Host=public.test X-Forwarded-Proto"},
 		{name: "replaced host", head: "GET /inner HTTP/1.1\nHost: a.test:8080", want: "inner.test /inner X-Forwarded-For=127.0.0.1 X-Forwarded-Host=a.test:8080 X-Forwarded-Proto"},

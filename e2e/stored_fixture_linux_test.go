@@ -137,10 +137,12 @@ func eachFile(t *testing.T, dir string, visit func(name string)) {
 
 const (
 	// checkedFiles are the files of a state directory whose contents a form checks.
-	checkedFiles = `roost.db roost.db-wal fn.db store.copy admin.token choices choices.journal groups sources listings peers seat layouts tenants tenants.csv bucket.copy
+	checkedFiles = `roost.db roost.db-wal fn.db store.copy admin.token choices choices.journal groups sources listings peers seat layouts edits tenants tenants.csv bucket.copy
 		gossip.keys store.keys certificates/*.pem certificates/*.kept certificates/account-*.json certificates/orders.json services/*.traits`
 	// transientFiles are not data: they describe running processes, or come from the test.
 	transientFiles = "*.lock *.db-shm roost.yaml services/*.lock services/*.log services/*.err"
+	// statePlaceholder stands for the state directory in the paths of configuration files, which the tests write there.
+	statePlaceholder = "/STATE"
 )
 
 func matchesOneOf(patterns, name string) bool {
@@ -155,6 +157,8 @@ func (f *fixture) keepState(t *testing.T, state string) {
 	t.Helper()
 	eachFile(t, state, func(name string) {
 		switch {
+		case name == "edits":
+			f.write(t, filepath.Join("state", name), []byte(strings.ReplaceAll(readText(t, state, name), state, statePlaceholder)))
 		case matchesOneOf(checkedFiles, name):
 			f.write(t, filepath.Join("state", name), []byte(readText(t, state, name)))
 		case !matchesOneOf(transientFiles, name):
@@ -174,6 +178,9 @@ func (f *fixture) restoreState(t *testing.T, state string) {
 		contents := f.read(t, filepath.Join("state", name))
 		if matchesOneOf("choices choices.journal certificates/orders.json", name) {
 			contents = expiringTime.ReplaceAll(contents, []byte(`"$1":"`+now+`"`))
+		}
+		if name == "edits" {
+			contents = []byte(strings.ReplaceAll(string(contents), statePlaceholder, state))
 		}
 		writePrivate(t, filepath.Join(state, name), contents)
 	})

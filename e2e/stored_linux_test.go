@@ -47,6 +47,7 @@ func storedForms() []storedForm {
 		{"groups", "0.3.0", nil, fillGroups, checkGroups},
 		{"data", "0.10.0", nil, fillData, checkData},
 		{"tenants", "0.11.0", nil, fillTenants, checkTenants},
+		{"aside", "0.11.0", nil, fillEditsAside, checkEditsAside},
 	}
 }
 

@@ -115,6 +115,25 @@ func checkLocalStore(t *testing.T, f *fixture) {
 	}
 }
 
+// fillEditsAside makes edits, and then starts with flags, so that they are set aside.
+func fillEditsAside(t *testing.T, f *fixture) {
+	m := newStoredMember(t, storedCache)
+	boot(t, m)
+	m.must(t, "nodes", "add", storedNode(4))
+	m.stopCleanly(t)
+	launchIn(t, 1, m.state, m.admin, "--listen", m.web, "--admin", m.admin, "--nodes", storedNode(1)).stopCleanly(t)
+	f.keepState(t, m.state)
+}
+
+func checkEditsAside(t *testing.T, f *fixture) {
+	m := newStoredMember(t, storedCache)
+	f.restoreState(t, m.state)
+	boot(t, m)
+	if n := m.nodeStatus(t, "n4"); !slices.Equal(n.Sources, []string{"api"}) {
+		t.Errorf("the node that was added by command has the sources %v, want api", n.Sources)
+	}
+}
+
 func newSharingMember(t *testing.T, url string) *member {
 	m := newStoredMember(t, storedCache)
 	m.gossip = porttest.Free(t)
