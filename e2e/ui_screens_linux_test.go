@@ -80,6 +80,7 @@ services:
 
 	p.eval(`history.back()`, nil)
 	p.awaitText("#serviceItems", "refusing clients")
+	p.awaitText("#listenerItems", `refusing clients\s`)
 	p.checkLooks("overview")
 
 	p.click(`#problems a[href="#pool=search"]`)

@@ -120,7 +120,7 @@ pools:
 			t.Fatal("confirming an outdated preview drained n2, want a new preview first")
 		}
 		p.press("y")
-		p.awaitText("#nodes", `^n2\s+draining`)
+		p.awaitText("#nodes", `n2\s+drained`)
 		b.awaitNode(t, "n2", false)
 		p.await(dialogClosed)
 		p.press("u")
@@ -141,7 +141,7 @@ pools:
 		}
 		pinTo("nowhere")
 		p.awaitText("dialog", "Nothing was changed.*nowhere")
-		p.press("Enter")
+		p.press("Escape")
 		pinTo("n2, n1")
 		p.awaitQuestion("Pin " + key)
 		p.press("y")
@@ -163,7 +163,7 @@ pools:
 		p.awaitText("#toast", "read-only")
 		p.press("Enter")
 		p.awaitText("dialog", nodes[0])
-		p.await(`!/Drain|Pin/.test(document.body.innerText)`)
+		p.await(`!/Drain|Pin\b/.test(document.body.innerText)`)
 		p.press("Escape")
 		var middle cdp
 		p.eval(`(r => ({x: r.x + r.width/2, y: r.y + r.height/2, button: "left", clickCount: 1}))(document.querySelector("canvas").getBoundingClientRect())`, &middle)

@@ -19,7 +19,7 @@ const textHTML = "text/html; charset=utf-8"
 // page's own style and script.
 func uiHandler() http.HandlerFunc {
 	style := joinUI("page.css")
-	script := joinUI("text.js", "session.js", "picture.js", "panels.js", "problems.js", "overview.js", "groups.js", "service.js", "dialogs.js", "main.js")
+	script := joinUI("text.js", "session.js", "picture.js", "panels.js", "problems.js", "overview.js", "groups.js", "tenants.js", "service.js", "dialogs.js", "main.js")
 	html := strings.NewReplacer("/* style */", style, "/* script */", script).Replace(joinUI("page.html"))
 	policy := "default-src 'none'; script-src " + hashSource(script) + "; style-src " + hashSource(style) +
 		"; connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'" +

@@ -83,11 +83,16 @@ func poolNodes(ps []core.PoolStatus) []api.PoolNode {
 	return nodes
 }
 
-// listedNodes returns each pool's nodes, followed by those that are not ready.
+// listedNodes returns each pool's nodes for display, followed by those that are not ready. A finished drain is shown as "drained".
 func listedNodes(ps []core.PoolStatus) []api.PoolNode {
 	ps = slices.Clone(ps)
 	for i := range ps {
-		ps[i].Nodes = problems.Listed(&ps[i])
+		ps[i].Nodes = slices.Clone(problems.Listed(&ps[i]))
+		for j := range ps[i].Nodes {
+			if n := &ps[i].Nodes[j]; problems.ShownState(&ps[i], n) == api.StateDrained {
+				n.AdminState = api.StateDrained
+			}
+		}
 	}
 	return poolNodes(ps)
 }
@@ -152,18 +157,7 @@ func formatNodeWeight(n *core.NodeStatus) string {
 	if n.ListedWeight == 0 {
 		return weight(n.Weight)
 	}
-	return fmt.Sprintf("%s (%s: %s)", weight(n.Weight), listedWeightSource(n), weight(n.ListedWeight))
-}
-
-// listedWeightSource returns the node source that ListedWeight comes from: the highest-priority
-// source other than the API.
-func listedWeightSource(n *core.NodeStatus) string {
-	for _, s := range n.Sources {
-		if s != "api" {
-			return s
-		}
-	}
-	return "api"
+	return fmt.Sprintf("%s (%s: %s)", weight(n.Weight), problems.ListedWeightSource(n), weight(n.ListedWeight))
 }
 
 // state formats a node's health and admin state, and the sessions that its drain waits for.
@@ -276,7 +270,8 @@ func hold(o *online, verb string) *cobra.Command {
 			"--wait then covers all balancers.\n\n" +
 			"In a pool that keeps sessions, each session stays until it is unused for the pool's remember (30m by default), or until\n" +
 			"--deadline. --wait then waits for the sessions of all balancers, and the default of --timeout grows by --deadline,\n" +
-			"or else by an hour."
+			"or else by an hour.\n\n" +
+			"In a pool that keeps data, no tenant moves. The node's tenants are refused until it is undrained, so that needs --force."
 		cmd.Example = "  roost nodes drain b --dry-run\n  roost nodes drain b --wait\n  roost nodes drain b --deadline 10m --wait --timeout 15m"
 		cmd.Flags().DurationVar(&deadline, "deadline", 0, "end the remaining connections and sessions after this time (default: never)")
 	} else {
@@ -286,7 +281,7 @@ func hold(o *online, verb string) *cobra.Command {
 			"With --wait it returns when the node is drained."
 		cmd.Example = "  roost nodes down b"
 	}
-	cmd.Flags().BoolVar(&h.Force, "force", false, "allow it for the last healthy node of the pool")
+	cmd.Flags().BoolVar(&h.Force, "force", false, "allow it for the last healthy node of the pool, or for one that serves tenants")
 	w.register(cmd.Flags(), "the node is drained")
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
 		if cmd.Flags().Changed("deadline") {

@@ -39,7 +39,7 @@ func TestOrdinaryMovesAreNoProblem(t *testing.T) {
 	t.Parallel()
 	s := healthy()
 	s.Pools[0].Moves = &core.MovesStatus{Rebalance: "running", Waiting: 3, Paused: true, Nodes: []core.NodeLoad{{ID: "a", Memory: 0.5}}}
-	if found, notes := problems.Find(s, &problems.Traffic{}, time.Now()), statusNotes(s, time.Now()); len(found) != 0 || len(notes) != 2 {
+	if found, notes := problems.Find(s, &problems.Traffic{}, time.Now()), problems.Notes(s, time.Now()); len(found) != 0 || len(notes) != 2 {
 		t.Errorf("got the problems %v and the notes %q, want no problems and 2 notes", found, notes)
 	}
 }
@@ -68,7 +68,8 @@ func TestDrainWaitsForAllBalancers(t *testing.T) {
 	}
 	rec, _ := waits(0)
 	rec["GET /pools/fn"] = inTurn(pool(0, 5), pool(0, 5), pool(2, 0), pool(0, 0)) // the first is read before the drain
-	rec["GET /pools/fn/table"] = inTurn(api.Table{Shares: []api.Share{{Node: "a", Weight: 1}}}, api.Table{Shares: []api.Share{{Node: "a", Weight: 1, Closed: true}}})
+	closing := core.NodeStatus{ID: "a", AdminState: "draining", Closing: true}
+	rec["GET /pools/fn/nodes/a"] = inTurn(closing, closing, closing, core.NodeStatus{ID: "a", AdminState: "draining"})
 	want := "waiting for 5 connections across all balancers\nwaiting for 2 connections across all balancers\nwaiting for the leader to close the node\na is drained"
 	if got := call(t.Context(), withSocket(rec.serve(t), "nodes", "drain", "a", "--wait")...); got.code != exitOK || !strings.HasPrefix(got.err, want) {
 		t.Errorf("roost nodes drain --wait: want exit 0 and the progress %q, got %s", want, got)

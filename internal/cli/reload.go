@@ -11,6 +11,7 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/admin/client"
+	"roost/internal/admin/problems"
 	"roost/internal/config"
 	"roost/internal/core"
 	"roost/internal/format/human"
@@ -39,7 +40,7 @@ func configCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
-		return showConfig(cmd.OutOrStdout(), conf, findOverridden(s))
+		return showConfig(cmd.OutOrStdout(), conf, problems.FindOverrides(s))
 	}
 	cmd.RunE = o.run(show)
 	cmd.AddCommand(&cobra.Command{Use: "show", Short: "Show the configuration in use", Args: arguments(0, 0), RunE: o.run(show)})
@@ -47,7 +48,7 @@ func configCommand() *cobra.Command {
 }
 
 // showConfig prints the configuration, and lists the settings that commands have overridden.
-func showConfig(w io.Writer, conf *api.Config, overrides []overridden) error {
+func showConfig(w io.Writer, conf *api.Config, overrides []problems.Override) error {
 	var b strings.Builder
 	from := "from flags"
 	if len(conf.Files) > 0 {
@@ -66,7 +67,7 @@ func showConfig(w io.Writer, conf *api.Config, overrides []overridden) error {
 		b.WriteString("# overridden by commands ('roost status' shows how to undo that):\n")
 	}
 	for i := range overrides {
-		fmt.Fprintf(&b, "#   %s\n", overrides[i].what)
+		fmt.Fprintf(&b, "#   %s\n", overrides[i].What)
 	}
 	b.WriteString(conf.YAML)
 	if _, err := io.WriteString(w, b.String()); err != nil {

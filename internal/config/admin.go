@@ -50,7 +50,7 @@ func (a *adminDraft) read(d *decoder, v value, cfg *core.Config) {
 		setting{name: "metrics_listen", kind: "host:port, :port or [v6]:port, or off", def: off, read: func(v value) { a.readMetricsListen(d, v, conf) },
 			doc: "A second TCP address, for Prometheus and the kubelet. It serves only `/metrics`, `/healthz` and `/readyz`, in clear text and without a token, so anyone who can reach it can read the names of pools and nodes."},
 		choice(d, "show_keys", "auto", []string{"auto", "all", "none"}, []core.ShowKeys{core.ShowKeysAuto, core.ShowKeysAll, core.ShowKeysNone}, &conf.ShowKeys,
-			"Which keys `roost status`, `roost top`, the web page and the access log show in full; the others appear as a short hash. Except with `all`, the log also hides query parameters and captures whose names suggest a credential. `auto` hides keys from cookies, from JWTs and from [values with a sensitive name](codes.md#hashed-values), because they can be credentials. Write `none` if other keys are secret too. Pins and events always show pinned keys in full."),
+			"Which keys `roost status`, `roost top`, the web page and the access log show in full; the others appear as a short hash. Except with `all`, the log also hides query parameters and captures whose names suggest a credential. `auto` hides keys from cookies, from JWTs and from [values with a sensitive name](codes.md#hashed-values), because they can be credentials. Write `none` if other keys are secret too. `roost keys` and `roost events` always show pinned keys in full."),
 	)
 	if d.collect == nil && a.parsed.text != "" {
 		conf.Address = a.parsed.text

@@ -4,7 +4,7 @@ package core
 func (r *Route) MayLackKey() bool { return r.OnMissing == MissingBalance && len(r.Keys) > 0 }
 
 // WatchesKey reports whether the requests of r that lack a key are sampled.
-func (r *Route) WatchesKey() bool { return r.MayLackKey() || r.OnMissing == MissingSetCookie }
+func (r *Route) WatchesKey() bool { return len(r.Keys) > 0 && r.OnMissing != MissingClientIP }
 
 // Likeness is how strongly a request without a key suggests that its route's key is wrong.
 type Likeness uint8

@@ -9,7 +9,9 @@ type DirectoryStatus struct {
 	Tenants  map[NodeID]int `json:"tenants"`        // their number on each node, without those that are held
 	Held     int            `json:"held"`
 	MoveWait time.Duration  `json:"move_wait_ns"`
-	// Overdue has the first few of the tenants that have been held for longer than MoveWait, oldest first.
+	// HeldTenants has the first few of the held tenants, oldest first.
+	HeldTenants []HeldTenant `json:"held_tenants,omitempty"`
+	// Overdue has those of HeldTenants that have been held for longer than MoveWait.
 	Overdue []HeldTenant `json:"overdue,omitempty"`
 	// Fault is why new lines of the file do not apply. If Refused is set, no tenant is served either.
 	Fault   string `json:"fault,omitempty"`

@@ -14,6 +14,9 @@ func (b *Balancer) Preview(ctx context.Context, c core.Change) (api.Changed, err
 	if err := b.acceptsChanges(); err != nil {
 		return api.Changed{}, err
 	}
+	if err := b.checkTenantsServed(c); err != nil {
+		return api.Changed{}, err
+	}
 	t, err := b.control.Try(ctx, withTime(c, time.Now()))
 	if err == nil && t.Next != t.Edits {
 		err = b.checkLoop(c, t.Next)

@@ -55,7 +55,7 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: "Over 5% of the requests of pool {{ $labels.pool }} fail"
-          description: "Run 'roost top'. If one node has the errors, drain it. roost_refusals_total shows the reasons for errors that Roost generates."
+          description: "Run 'roost top'. If one node has the errors, drain it, unless its pool keeps data. roost_refusals_total shows the reasons for errors that Roost generates."
 
       - alert: RoostServiceCrashes
         expr: increase(roost_service_crashes_total[1h]) >= 3

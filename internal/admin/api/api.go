@@ -45,7 +45,7 @@ type Weight struct {
 // Hold drains a node or takes it down.
 type Hold struct {
 	Deadline string `json:"deadline,omitempty" example:"10m" doc:"how long existing connections may stay open, such as 10m; no limit if omitted"`
-	Force    bool   `json:"force,omitempty" doc:"allow the change even for the pool's last available node"`
+	Force    bool   `json:"force,omitempty" doc:"allow the change even for the pool's last available node, or for one that serves tenants"`
 }
 
 // Pin overrides a key's placement with either a list of nodes or a number of homes.
@@ -85,6 +85,7 @@ type Key struct {
 	Slot       uint32        `json:"slot"`
 	Exception  string        `json:"exception,omitempty" doc:"why the key does not use its slot's homes: pin or moved"`
 	Listing    string        `json:"listing,omitempty" enum:"listed,held,unlisted" doc:"the key's state in the tenants file, if the pool has one"`
+	Placed     string        `json:"placed,omitempty" doc:"what gives the key its first home, in words that follow 'placed'" example:"by its slot, 12"`
 	Homes      []core.NodeID `json:"homes" doc:"the key's homes in order of preference, without nodes that the balancers agree are unhealthy"`
 	Next       []core.NodeID `json:"next" doc:"the nodes that take over when the homes are full or unhealthy"`
 	Epoch      string        `json:"epoch"`

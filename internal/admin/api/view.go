@@ -44,6 +44,7 @@ type View struct {
 	Headline     Headline       `json:"headline"`
 	Problems     []core.Problem `json:"problems" doc:"up to 50 problems of the whole balancer: errors first and, within a severity, those of this screen's pool or service"`
 	ProblemCount int            `json:"problem_count" doc:"the number of problems, including those not listed"`
+	Remarks      []string       `json:"remarks,omitempty" doc:"up to 20 of the remarks of 'roost status', which raise no alarm"`
 
 	Totals  Totals  `json:"totals" doc:"on the overview, the totals of all listeners, without keys and latencies"`
 	History History `json:"history"`
@@ -51,7 +52,10 @@ type View struct {
 	Items   []Item       `json:"items,omitempty" doc:"on the overview: listeners, routes, pools, services, certificates and members, in a stable order"`
 	Service *ViewService `json:"service,omitempty" doc:"set on the screen of a service"`
 	Groups  *Groups      `json:"groups,omitempty" doc:"set for a pool with moves that has long connections or no requests; it matters more than keys and came_home"`
-	Origin  string       `json:"origin,omitempty" doc:"for the pool of an announced service, its domains and agents" example:"Announced for wiki.example.com by web1 and web2."`
+	Tenants *Tenants     `json:"tenants,omitempty" doc:"set for a pool that keeps data, where it replaces came_home and the warm keys"`
+	Origin  string       `json:"origin,omitempty" doc:"for the pool of an announced service, its domains and agents; for that of a local service, its state" example:"Announced for wiki.example.com by web1 and web2."`
+
+	ServedBy core.ServiceID `json:"served_by,omitempty" doc:"the local service whose instances are the pool's nodes"`
 
 	RouteKeys string `json:"route_keys,omitempty" doc:"on the screen of a pool, the keys of its routes" example:"Route app: key header:X-User."`
 
@@ -59,6 +63,8 @@ type View struct {
 
 	Nodes     []ViewNode     `json:"nodes" doc:"the pool's nodes, sorted by name so that their indexes are stable"`
 	Keys      []BusyKey      `json:"keys" doc:"up to 20 keys, busiest first"`
+	Pins      []ViewPin      `json:"pins,omitempty" doc:"up to 100 pins, sorted by key"`
+	PinCount  int            `json:"pin_count,omitempty" doc:"the number of pins, including those not listed"`
 	Moves     []Move         `json:"moves" doc:"up to 8 key moves of the last hour, newest first"`
 	Events    []EventLine    `json:"events" doc:"up to 20 events, newest first"`
 	Balancers []ViewBalancer `json:"balancers" doc:"the cluster's balancers; empty for a single balancer"`
@@ -133,7 +139,9 @@ const (
 	StateUnhealthy = "unhealthy"
 	StateChecking  = "checking"
 	StateDraining  = "draining"
+	StateDrained   = "drained"
 	StateDown      = "down"
+	StateAsleep    = "asleep" // an instance of a local service that is stopped or frozen
 	StateNotReady  = core.NotReadyState
 )
 
@@ -145,11 +153,13 @@ type ViewNode struct {
 	Zone    string      `json:"zone,omitempty"`
 	Agent   string      `json:"agent,omitempty" doc:"the agent that announces the node"`
 	Weight  float64     `json:"weight"`
-	State   string      `json:"state" enum:"healthy,degraded,unhealthy,checking,draining,down,not_ready,suspect"`
+	State   string      `json:"state" enum:"healthy,degraded,unhealthy,checking,draining,drained,down,not_ready,suspect,asleep"`
 	Since   time.Time   `json:"since"`
 	Reason  string      `json:"reason,omitempty" doc:"why the node is not healthy, or gets no new groups"`
 
-	Sessions int `json:"sessions,omitempty" doc:"the sessions on all balancers that a draining node waits for"`
+	Sessions int    `json:"sessions,omitempty" doc:"the sessions on all balancers that a draining node waits for"`
+	WaitsFor string `json:"waits_for,omitempty" doc:"what a draining node waits for" example:"8 sessions"`
+	Tenants  string `json:"tenants,omitempty" doc:"in a pool that keeps data, the tenants that belong to the node" example:"1,204 listed, 2 pinned"`
 
 	Figures
 }
@@ -184,6 +194,13 @@ type BusyKey struct {
 	Rate   float64       `json:"rate" doc:"requests per second"`
 	Busy   float64       `json:"busy" doc:"the key's share of the total busy time of the pool's nodes, 0 to 1"`
 	About  bool          `json:"about,omitempty" doc:"rate and busy are estimated from a sample"`
+}
+
+// ViewPin is a pinned key.
+type ViewPin struct {
+	Key    string        `json:"key"`
+	Masked bool          `json:"masked,omitempty" doc:"key holds only a hash of the real key"`
+	Homes  []core.NodeID `json:"homes" doc:"up to three of its homes, in order of preference"`
 }
 
 // Move describes the keys that changed nodes for one cause.

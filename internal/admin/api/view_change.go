@@ -171,6 +171,15 @@ func (v *View) Clone() *View {
 		c.Service.Facts = slices.Clone(s.Facts)
 		c.Service.Output = slices.Clone(s.Output)
 	}
+	c.Remarks = slices.Clone(v.Remarks)
+	c.Pins = slices.Clone(v.Pins)
+	for i, p := range v.Pins {
+		c.Pins[i].Homes = slices.Clone(p.Homes)
+	}
+	if t := v.Tenants; t != nil {
+		c.Tenants = new(*t)
+		c.Tenants.Held = slices.Clone(t.Held)
+	}
 	if g := v.Groups; g != nil {
 		c.Groups = new(*g)
 		c.Groups.Largest = slices.Clone(g.Largest)

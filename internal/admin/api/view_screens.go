@@ -91,6 +91,15 @@ type Progress struct {
 	Done float64 `json:"done" doc:"0 to 1"`
 }
 
+// Tenants describes the tenants of a pool that keeps data. Those of each node are in ViewNode.
+type Tenants struct {
+	Placement string `json:"placement" doc:"what gives the tenants their nodes" example:"The tenants file lists 1,204 tenants, and all others are refused."`
+	Listed    int    `json:"listed" doc:"the tenants in the tenants file, including those that are held"`
+	HeldCount int    `json:"held_count"`
+
+	Held []core.HeldTenant `json:"held" doc:"up to 10 held tenants, oldest first; a secret name is replaced with its hash"`
+}
+
 // Limited is a key or client that a rate limit on this balancer has refused in the last ten seconds.
 type Limited struct {
 	By      string `json:"by" enum:"client,key"`

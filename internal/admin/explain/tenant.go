@@ -83,26 +83,8 @@ func whyTenantIsRefused(p *core.PoolView, d *core.Directory, key string, t core.
 	case t.Obstacle == core.LayoutsDiffer, p.IsDisputed([]byte(key), t):
 		return "another balancer may give the key another node, so it is refused; see 'roost status'"
 	}
-	if state := refusingState(p, t.Node); state != "" {
+	if state := p.RefusingState(t.Node); state != "" {
 		return fmt.Sprintf("node %s is %s, and no other node takes its keys", t.Name, state)
-	}
-	return ""
-}
-
-// refusingState returns the state in which a node gets no requests of its tenants, or "".
-func refusingState(p *core.PoolView, ref core.NodeRef) string {
-	if ref == core.NoNode {
-		return "absent"
-	}
-	switch n := &p.Nodes[ref]; {
-	case n.Unannounced || n.Addr == "":
-		return "absent"
-	case n.AdminState != core.AdminUp:
-		return n.AdminState.String()
-	case n.Declines && n.Health != core.Unhealthy:
-		return "not ready"
-	case !p.TriesTenantsAt(ref):
-		return "unhealthy"
 	}
 	return ""
 }

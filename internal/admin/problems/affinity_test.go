@@ -39,7 +39,7 @@ func TestKeyNotFoundWarnsOnlyOnStrongEvidence(t *testing.T) {
 		}
 		r.Misses[c.like] = hitrate.Misses{Count: c.count, Last: core.KeylessSample{Likeness: c.like, SentIn: c.in, Wanted: &core.KeyOp{From: core.FromCookie, Name: "sid"}}}
 		f := finder{now: now}
-		f.keysNotFound("p", []hitrate.KeylessRoute{r})
+		f.keysNotFound(&core.PoolStatus{ID: "p", Nodes: make([]core.NodeStatus, 2)}, &Affinity{Keyless: []hitrate.KeylessRoute{r}})
 		var got []string
 		for _, p := range f.found {
 			got = append(got, p.Severity)

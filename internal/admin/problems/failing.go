@@ -15,7 +15,7 @@ func (f *finder) failingRequests(p *core.PoolStatus, t *Pool) {
 		return
 	}
 	subject := poolSubject(p.ID, "")
-	where, fix := f.locateFailures(p.ID, t)
+	where, fix := f.locateFailures(p, t)
 	attempts := max(t.Requests, t.Failed)
 	share := t.Failed / attempts
 	open := openConnections(p)

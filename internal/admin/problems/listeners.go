@@ -63,7 +63,7 @@ func (f *finder) refusals(listener core.Subject, code string, n, requests uint64
 		f.errorf(code, listener, "%s, for lack of file descriptors, ports or memory", refused).fix("Run 'roost events' to see which, and raise that limit.")
 	case code == "pool_full":
 		f.errorf(code, listener, "%s, because the nodes that may serve them were at their limit", refused).
-			fix("If all nodes are full, add some or raise limits.in_flight. Otherwise find the key in 'roost top': a session, a room or a failing key does not use other nodes.")
+			fix("If all nodes are full, add some or raise limits.in_flight. Otherwise find the key in 'roost top': a session, a room, a tenant or a failing key does not use other nodes.")
 	case !many(n, requests):
 	case code == "no_route":
 		f.warnf(code, listener, "%s, because no route matches them", refused).

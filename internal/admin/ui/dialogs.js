@@ -33,19 +33,24 @@ function action(text, letter, act) {
 
 const facts = pairs => element("dl", {}, ...pairs.filter(([, value]) => value).flatMap(([name, value]) => [element("dt", {}, name), element("dd", {}, value)]));
 const failure = text => element("p", { className: "error", role: "alert" }, text);
+// Shows a warning of the balancer, which may be missing.
+const caution = text => text && paragraph(`Warning: ${text}.`, "warn");
 const poolPath = () => "/pools/" + encodeURIComponent(view.pool);
 
-// Shows a dry run of a change and asks for confirmation.
+// Shows a dry run of a change and asks for confirmation. If the change has a form, edit reopens that, with an error if there is one.
 async function propose(change, note) {
-  const { verb, subject, method, path, body } = change, title = `${verb} ${subject}?`;
+  const { verb, subject, method, path, body, edit } = change, title = `${verb} ${subject}?`;
   const isOpen = openDialog(title, [paragraph("Previewing the change…", "soft")], [], "No");
   try {
-    const { preview } = await call(method, path + (path.includes("?") ? "&" : "?") + "dry_run=true", { body });
+    const { preview, warning } = await call(method, path + (path.includes("?") ? "&" : "?") + "dry_run=true", { body });
     const yes = action("Yes, " + verb.toLowerCase(), "y", () => commit(change, preview.etag));
-    const lines = element("div", { role: "alert" }, note && paragraph(note, "warn"), ...preview.lines.map(line => paragraph(line)));
-    if (isOpen()) openDialog(title, [lines], [yes], "No");
+    const lines = element("div", { role: "alert" }, note && paragraph(note, "warn"), caution(warning), ...preview.lines.map(line => paragraph(line)));
+    if (isOpen()) openDialog(title, [lines], [yes, edit && action("Edit", "e", () => edit())], "No");
   } catch (error) {
-    if (isOpen()) openDialog(title, [failure(`Nothing was changed: ${error.message}.`)]);
+    if (!isOpen()) return;
+    const text = `Nothing was changed: ${error.message}.`, force = () => propose({ ...change, body: { force: true } });
+    if (edit) edit(text);
+    else openDialog(title, [failure(text)], [error.code === "last_node" && action("Preview with --force", "f", force)]);
   }
 }
 
@@ -53,7 +58,8 @@ async function commit(change, etag) {
   const { verb, subject, method, path, body, done } = change, title = `${verb} ${subject}`;
   const isOpen = openDialog(title, [paragraph("Waiting for the balancer…", "soft")]);
   try {
-    await call(method, path, { body, etag });
+    const { warning } = await call(method, path, { body, etag });
+    if (warning) return openDialog(`${subject} ${done}`, [element("div", { role: "alert" }, caution(warning))]);
     if (isOpen()) closeDialog();
     toast(`${subject} ${done}.`);
   } catch (error) {
@@ -71,14 +77,22 @@ function drainOrUndrain(node, verb = drainVerb(node)) {
   propose({ verb, subject: node.id, method: "POST", path, done: verb === "Drain" ? "is draining" : "is no longer drained" });
 }
 
-function pin(key = "", nodes = []) {
+function pin(key = "", nodes = [], error = "") {
   const field = value => element("input", { value, required: true, spellcheck: false, autocapitalize: "off" });
   const keyField = field(key), nodesField = field(nodes.join(", ")), path = poolPath() + "/pins";
-  const form = element("form", { id: "pin" }, element("label", {}, "Key", keyField), element("label", {}, "Homes: comma-separated nodes, in order of preference", nodesField));
+  const homes = () => nodesField.value.split(",").map(id => id.trim()).filter(Boolean);
+  const options = view.nodes.map(node => element("option", { value: node.id }, `${node.label ?? node.id}, ${node.state}`));
+  const chooser = element("select", { ariaLabel: "Add a home" }, element("option", { value: "" }, "Add a home…"), ...options);
+  chooser.onchange = () => {
+    nodesField.value = [...new Set([...homes(), chooser.value])].join(", ");
+    chooser.value = "";
+  };
+  const form = element("form", { id: "pin" }, error && failure(error), element("label", {}, "Key", keyField),
+    element("label", {}, "Homes: comma-separated nodes, in order of preference", nodesField), chooser);
   form.onsubmit = event => {
     event.preventDefault();
-    const body = { key: keyField.value, nodes: nodesField.value.split(",").map(id => id.trim()).filter(Boolean) };
-    propose({ verb: "Pin", subject: body.key, method: "PUT", path, body, done: "is pinned" });
+    const body = { key: keyField.value, nodes: homes() };
+    propose({ verb: "Pin", subject: body.key, method: "PUT", path, body, done: "is pinned", edit: error => pin(body.key, body.nodes, error) });
   };
   const submit = element("button", { className: "primary" }, "Preview");
   submit.setAttribute("form", "pin");
@@ -97,11 +111,11 @@ function explainNode(node) {
   select({ node: node.id });
   openDialog(node.id, [facts([
     ["State", describeState(node)], ["Name", node.label], ["Address", node.address], ["Agent", node.agent], ["Zone", node.zone], ["Weight", node.weight],
-    view.groups ? ["All connections", describeLoad(node)] : ["Keys", describeKeys(node)],
+    contentOf(node),
     ["Requests", `${number(node.rate)} per second, ${whole(node.in_flight)} in flight`], ["Errors", percent(node.errors)],
     ["Latency", node.p50_ms && `p50 ${latency(node.p50_ms)}, p99 ${latency(node.p99_ms)}`], ["Connections", node.connections && whole(node.connections)],
     ["Busiest keys", view.keys.filter(key => key.homes?.[0] === node.id).map(key => key.key).join(", ")],
-  ])], [action("Pin a key", "p", () => pin("", [node.id])), action(drainVerb(node), isDrained(node) ? "u" : "d", () => drainOrUndrain(node))]);
+  ])], [!view.tenants && action("Pin a key", "p", () => pin("", [node.id])), action(drainVerb(node), isDrained(node) ? "u" : "d", () => drainOrUndrain(node))]);
 }
 
 const MASKED = "This is only a hash or the beginning of the key. To pin or explain it, press / and type the whole key.";
@@ -116,9 +130,12 @@ async function explainKey({ key, masked, homes, spread, rate, busy, about: sampl
   try {
     const where = await call("GET", `${poolPath()}/keys/where?key=${encodeURIComponent(key)}`), pinned = where.exception === "pin";
     if (!isOpen()) return;
-    const placed = pinned ? "by a pin" : where.exception ? "not by its slot: " + where.exception : "by its slot, " + where.slot;
-    openDialog(key, [element("div", { role: "alert" }, facts([...listHomes(where.homes), [where.limited ? "Stand-ins" : "Overflow", where.next.slice(0, 5).join(", ")], ["Placed", placed], uses(where.spread), load]))],
-      [pinned && action("Unpin", "u", () => unpin(key)), action("Pin", "p", () => pin(key, where.homes))]);
+    const details = facts([
+      ...listHomes(where.homes), [where.limited ? "Stand-ins" : "Overflow", where.next.slice(0, 5).join(", ")],
+      ["Placed", where.placed], ["Memory", where.remembered?.text], uses(where.spread), load,
+    ]);
+    openDialog(key, [element("div", { role: "alert" }, caution(where.warning), details)],
+      [pinned && action("Unpin", "u", () => unpin(key)), !view.tenants && action("Pin", "p", () => pin(key, where.homes))]);
   } catch (error) {
     if (isOpen()) openDialog(key, [failure(`Failed to look up this key: ${error.message}.`)]);
   }
@@ -132,6 +149,7 @@ function find() {
     const found = [
       ...view.nodes.filter(n => has(n.id) || has(n.address) || has(n.label ?? "")).map(n => [n.id, "node, " + n.state, () => explainNode(nodeById(n.id) ?? n)]),
       ...(view.groups?.largest ?? []).filter(g => has(g.name)).map(g => [g.name, "large group", () => explainKey(groupAsKey(g))]),
+      ...view.pins.filter(p => has(p.key) && !view.keys.some(k => k.key === p.key)).map(p => [p.key, "pinned key", () => explainKey(p)]),
       ...view.keys.filter(k => has(k.key)).map(k => [k.key, "busy key", () => explainKey(k)]),
     ].sort(([a], [b]) => (b === text) - (a === text)).slice(0, 8);
     if (text && !view.keys.some(k => k.key === text)) found.push([text, "look up this key", () => explainKey({ key: text })]);

@@ -4,7 +4,8 @@ function stepNode(by) {
   const place = grid.places.get(selected.node), node = view.nodes[place === undefined ? 0 : place + by];
   if (!node) return;
   hovered = -1;
-  canvas.focus();
+  if (view.tenants) [...$("nodes").children].find(row => row.item.id === node.id)?.querySelector("button").focus();
+  else canvas.focus();
   select({ node: node.id });
   setText($("spoken"), describeNode(node));
 }
@@ -41,7 +42,8 @@ function shortcut(key, target) {
 
 document.onkeydown = event => {
   const { key, target } = event;
-  if (!view || event.ctrlKey || event.metaKey || event.altKey || target.matches("select, input:not([type=checkbox])")) return;
+  const isTyping = target.matches("select, input:not([type=checkbox])") && target.checkVisibility(); // a closed dialog keeps the focus for a moment
+  if (!view || event.ctrlKey || event.metaKey || event.altKey || isTyping) return;
   if (event.repeat && !key.startsWith("Arrow")) return; // auto-repeat must not confirm a dialog
   const act = shortcut(key, target);
   if (!act) return;
@@ -63,11 +65,11 @@ canvas.onclick = event => {
 new ResizeObserver(showPicture).observe($("frame"));
 
 $("nodes").addEventListener("focusin", event => select({ node: event.target.closest("tr").item.id }));
-for (const id of ["keys", "groups"]) $(id).addEventListener("focusin", event => select({ key: event.target.closest("tr").item }));
+for (const id of ["keys", "groups", "pins"]) $(id).addEventListener("focusin", event => select({ key: event.target.closest("tr").item }));
 $("onlyProblems").onchange = $("order").onchange = showNodes;
 $("filter").oninput = $("itemOrder").onchange = showItems;
 $("filter").onkeydown = event => {
-  if (event.key === "Enter" && !event.isComposing) $("items").querySelector("a[href]")?.click();
+  if (event.key === "Enter" && !event.isComposing) openFiltered();
 };
 $("pool").onchange = event => choosePool(event.target.value);
 $("find").onclick = find;

@@ -27,6 +27,14 @@ function showItems() {
   setChildren($("items"), tables, table => table.kind, createItemTable, fillItemTable);
 }
 
+// Opens the pool or service that the filter names, or else the first that it lists.
+function openFiltered() {
+  const text = $("filter").value.trim().toLowerCase(), own = view.items.filter(item => item.kind === "pool" || item.kind === "service");
+  const named = own.find(item => item.name.toLowerCase() === text) ?? own.find(item => text && item.name.toLowerCase().includes(text));
+  if (named) location.hash = screenOf(named);
+  else $("items").querySelector("a[href]")?.click();
+}
+
 function createItemTable() {
   const card = $("itemTable").content.firstElementChild.cloneNode(true);
   card.querySelector("button").onclick = () => {
@@ -63,7 +71,7 @@ function fillItemRow(row, item) {
   setText(link, item.name);
   setLink(link, screenOf(item));
   setProse(detail, item.detail ?? "");
-  setProse(state, item.state + (item.problems ? ", " + count(item.problems, "problem").replace(" ", "\u00a0") : tone && ", which has a problem"), tone);
+  setProse(state, item.state + (item.problems ? ", " + count(item.problems, "problem").replace(" ", "\u00a0") : tone && item.kind === "route" ? ", which has a problem" : ""), tone);
   setText(rate, item.counted ? number(item.rate ?? 0) : "", item.rate ? "" : "soft");
   setText(errors, item.counted ? percent(item.errors ?? 0) : "", item.errors ? "error" : "soft");
   setText(connections, item.kind === "route" ? "" : whole(item.connections ?? 0), item.connections ? "" : "soft");

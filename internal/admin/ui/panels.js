@@ -4,10 +4,10 @@ let selected = {}; // { node: id }, { key: api.BusyKey }, or empty
 let spokenGist;
 let updates = 0;
 
-const TONES = { unhealthy: "error", down: "error", degraded: "warn", suspect: "warn", draining: "warn", not_ready: "warn", checking: "soft" };
+const TONES = { unhealthy: "error", down: "error", degraded: "warn", suspect: "warn", draining: "warn", drained: "soft", not_ready: "warn", checking: "soft", asleep: "soft" };
 const toneOf = node => TONES[node.state] ?? "";
 const severity = node => ({ error: 4, warn: 3, soft: 2 })[toneOf(node)] ?? (node.errors > 0 ? 1 : 0);
-const isDrained = node => node.state === "draining" || node.state === "down";
+const isDrained = node => ["draining", "drained", "down"].includes(node.state);
 const showsPool = () => view.screen !== OVERVIEW && !view.service;
 const nodeById = id => view.nodes.find(node => node.id === id);
 const selectedNode = () => nodeById(selected.node);
@@ -17,19 +17,20 @@ const secondsSince = time => (Date.parse(view.time) - Date.parse(time)) / 1000;
 
 function describeState(node) {
   const since = Date.parse(node.since) > 0 ? " for " + duration(secondsSince(node.since)) : "";
-  const sessions = node.sessions ? ", waits for " + count(node.sessions, "session") : "";
-  return node.state + since + sessions + (node.reason ? ": " + node.reason : "");
+  return node.state + since + (node.waits_for ? ", waits for " + node.waits_for : "") + (node.reason ? ": " + node.reason : "");
 }
 
 function describeKeys(node) {
   return keyCount(node.warm) + " warm" + (node.moved_here ? `, ${keyCount(node.moved_here)} moved here` : "") + (node.left ? `, ${keyCount(node.left)} moved away or lost` : "");
 }
-const describeNode = node => `${node.id}, ${describeState(node)}. ${view.groups ? "Connections: " + describeLoad(node) : "Keys: " + describeKeys(node)}.`;
+// Returns a name and a text for what a node has.
+const contentOf = node => view.groups ? ["All connections", describeLoad(node)] : view.tenants ? ["Tenants", node.tenants] : ["Keys", describeKeys(node)];
+const describeNode = node => `${node.id}, ${describeState(node)}. ${contentOf(node).join(": ")}.`;
 
 function select(what) {
   selected = what;
   for (const row of $("nodes").children) row.classList.toggle("selected", row.item.id === what.node);
-  for (const row of [...$("keys").children, ...$("groups").children]) row.classList.toggle("selected", row.item.key === what.key?.key);
+  for (const row of [...$("keys").children, ...$("groups").children, ...$("pins").children]) row.classList.toggle("selected", row.item.key === what.key?.key);
   draw();
 }
 
@@ -38,14 +39,16 @@ function showView() {
   document.body.className = readOnly ? "ready readOnly" : "ready";
   $("main").hidden = false;
   $("stale").hidden = true;
-  const layout = view.groups ? "groups" : showsPool() ? "keys" : view.screen;
+  const layout = view.groups ? "groups" : view.tenants ? "tenants" : showsPool() ? "keys" : view.screen;
   for (const e of document.querySelectorAll("[data-on]")) e.hidden = !e.dataset.on.split(" ").includes(layout);
   $("main").className = layout;
   showHeader();
   showProblems();
-  showLimited();
+  showSentences($("limited"), view.limited.map(limit => limit.text));
+  showSentences($("remarks"), view.remarks);
+  showPins();
   showEvents();
-  ({ overview: showOverview, service: showService, groups: showGroups, keys: showKeys })[layout]();
+  ({ overview: showOverview, service: showService, groups: showGroups, tenants: showTenants, keys: showKeys })[layout]();
   if (layout === "keys") showTotals();
   showNodes();
   showPicture();
@@ -67,6 +70,8 @@ function showHeader() {
   setProse($("headline").firstChild, text);
   $("headline").className = level;
   setProse($("origin"), [view.origin, view.route_keys].filter(Boolean).join(" "));
+  setText($("servedBy"), view.served_by ? "Open service " + view.served_by : "");
+  setLink($("servedBy"), screenOf({ service: view.served_by }));
   // Do not interrupt a screen reader if only the numbers changed.
   const gist = short.replace(/(^| )[\d,.]+(?= )/g, "");
   if (gist !== spokenGist) setText($("spoken"), short);
@@ -183,9 +188,19 @@ function showKeys() {
   });
 }
 
-function showLimited() {
-  $("limited").parentNode.hidden = !view.limited.length;
-  setChildren($("limited"), view.limited, (_, i) => i, () => element("li"), (item, l) => setProse(item, l.text));
+function showPins() {
+  $("pinCard").hidden = !view.pins.length;
+  setText($("pinsTitle"), "Pins" + (view.pin_count > view.pins.length ? `: ${view.pins.length} of ${whole(view.pin_count)}; 'roost keys' lists all` : ""));
+  setChildren($("pins"), view.pins, pin => pin.key, () => createRow(1, explainKey), (row, pin) => {
+    setText(row.cells[0].firstChild, pin.key === pin.key.trim() ? pin.key : `"${pin.key}"`);
+    setText(row.cells[1], pin.homes.join(", "), "soft");
+  });
+}
+
+// Hides the list's card if there are no sentences.
+function showSentences(list, sentences) {
+  list.parentNode.hidden = !sentences.length;
+  setChildren(list, sentences, (_, i) => i, () => element("li"), (item, text) => setProse(item, text));
 }
 
 function showEvents() {
@@ -196,7 +211,7 @@ function showEvents() {
     const age = secondsSince(e.time);
     setText(time, age < 86400 ? clock(e.time) : duration(age) + " ago");
     setProse(text, e.text, e.cause || e.level === "info" ? "" : e.level);
-    again.hidden = !e.cause || Boolean(view.groups);
+    again.hidden = !e.cause || Boolean(view.groups || view.tenants);
   });
   $("balancers").parentNode.hidden = !view.balancers.length || !showsPool();
   setChildren($("balancers"), view.balancers, b => b.id, () => element("li", {}, element("b"), element("span")), (item, b) => {
@@ -219,9 +234,9 @@ function showNodes() {
 
   const order = $("order").value, field = view.groups && order === "warm" ? "open" : order;
   const rank = order === "problem" ? severity : node => node[field] ?? 0;
-  const titles = view.groups ? ["Connections", "Share", "Groups", "Of share"] : ["Warm keys", "Moved here", "Moved or lost", "Req/s"];
+  const titles = view.groups ? ["Connections", "Share", "Groups", "Of share"] : [view.tenants ? "Tenants" : "Warm keys", "Moved here", "Moved or lost", "Req/s"];
   titles.forEach((title, i) => setText($("nodeColumns").cells[2 + i], title));
-  setText($("order").options[2], view.groups ? "Most connections" : "Most keys");
+  setText($("order").options[2], view.groups ? "Most connections" : view.tenants ? "Most tenants in use" : "Most keys");
   const nodes = view.nodes.filter(node => !$("onlyProblems").checked || severity(node)).sort((a, b) => rank(b) - rank(a));
   setText($("noNodes"), nodes.length ? "" : view.nodes.length ? "All nodes are healthy, and none has errors." : "There are no nodes.");
   // Every node has a row, for screen readers and in-page search. Rows far off screen are updated only every ten seconds.
@@ -245,7 +260,7 @@ function fillNodeRow(row, node) {
   setText(name.lastChild, node.agent ? "agent " + node.agent : node.label ? node.id : "");
   setProse(state, toneOf(node) || node.reason ? describeState(node) : node.state, toneOf(node));
   const load = view.groups ? [[whole(node.open)], [whole(node.share), ""], [whole(node.groups), ""], [ofShare(node)]] : [
-    [keyFigure(node.warm)], [keyFigure(node.moved_here), node.moved_here ? "warn" : "soft"], [keyFigure(node.left), node.left ? "" : "soft"], [number(node.rate)],
+    [node.tenants ?? keyFigure(node.warm)], [keyFigure(node.moved_here), node.moved_here ? "warn" : "soft"], [keyFigure(node.left), node.left ? "" : "soft"], [number(node.rate)],
   ];
   [
     ...load, [whole(node.in_flight)], [percent(node.errors), node.errors ? "error" : "soft"],

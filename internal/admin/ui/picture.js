@@ -290,7 +290,7 @@ function flyNewMoves(old) {
 }
 
 function replayMove(move) {
-  if (view.groups) return toast("A pool with groups has no replay.");
+  if (view.groups || view.tenants) return toast("This kind of pool has no replay.");
   if (!move) return toast("No key has moved in the last hour.");
   flights = [];
   replay = { move, until: performance.now() + REPLAY_MS };

@@ -21,7 +21,7 @@ async function request(method, path, { body, etag, signal = AbortSignal.timeout(
     .catch(() => { throw new Error("the balancer does not respond"); });
   if (response.ok) return response;
   const problem = await response.json().catch(() => ({}));
-  throw Object.assign(new Error(problem.detail ?? "status " + response.status), { status: response.status });
+  throw Object.assign(new Error(problem.detail ?? "status " + response.status), { status: response.status, code: problem.code });
 }
 const call = async (...args) => (await request(...args)).json();
 
@@ -165,7 +165,7 @@ function receive(kind, data) {
   if (!chosenScreen && data.start === OVERVIEW) return redirect(OVERVIEW);
   const old = view;
   view = kind === "view" ? data : applyChange(old, data);
-  for (const list of ["pools", "nodes", "keys", "moves", "events", "balancers", "problems", "items", "limited"]) view[list] ??= [];
+  for (const list of ["pools", "nodes", "keys", "moves", "events", "balancers", "problems", "items", "limited", "remarks", "pins"]) view[list] ??= [];
   for (const node of view.nodes) for (const name of FIGURES) node[name] ??= 0;
   chosenScreen ||= screenOfView(view);
   const switched = !old || screenOfView(old) !== screenOfView(view);

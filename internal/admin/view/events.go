@@ -87,12 +87,13 @@ func (s *scene) eventText(text string, attributes json.RawMessage) string {
 		text = take("node") + " " + rest
 		delete(attrs, "address")
 	}
-	if pool := take("pool"); pool != "" && pool != string(s.pool.ID) {
+	pool := take("pool")
+	if pool != "" && pool != string(s.pool.ID) {
 		text = "pool " + pool + ": " + text
 	}
 	for _, name := range []string{"what", "reason", "error", "note"} {
 		if value := take(name); value != "" {
-			text += ": " + s.hideKey(problems.PlainReason(value))
+			text += ": " + s.hideKey(core.PoolID(pool), problems.PlainReason(value))
 		}
 	}
 	var details []string
@@ -107,12 +108,14 @@ func (s *scene) eventText(text string, attributes json.RawMessage) string {
 	return text
 }
 
-// hideKey removes the key from a log line about a pin, since the log does not record whether the
-// key is secret.
-func (s *scene) hideKey(text string) string {
+// hideKey removes the key from a text about a pin in a pool, if that key must not be shown.
+func (s *scene) hideKey(pool core.PoolID, text string) string {
 	before, _, _ := strings.Cut(text, `"`)
 	key, err := strconv.QuotedPrefix(text[len(before):])
-	if err != nil || s.showKeys == core.ShowKeysAll || (!strings.HasSuffix(before, "key ") && !strings.HasSuffix(before, "pin ")) {
+	if err != nil || (!strings.HasSuffix(before, "key ") && !strings.HasSuffix(before, "pin ")) {
+		return text
+	}
+	if name, _ := strconv.Unquote(key); !s.hider(pool)(name) { // QuotedPrefix has checked the syntax
 		return text
 	}
 	return strings.NewReplacer("key "+key, "a key", key, "of a key").Replace(text)

@@ -21,7 +21,7 @@ func groupCount(m *core.MovesStatus) (n int) {
 // groups describes the long connections of a pool, and adds each node's part to v.Nodes. It returns
 // nil for a pool without moves, and for one that serves only requests.
 func (s *scene) groups(v *api.View, m *core.MovesStatus) *api.Groups {
-	if m == nil || (m.Connections == 0 && v.Totals.Connections == 0 && s.meter.total.served > 0) {
+	if m == nil || s.pool.Kind == core.KeepsData || (m.Connections == 0 && v.Totals.Connections == 0 && s.meter.total.served > 0) {
 		return nil
 	}
 	loads := map[core.NodeID]core.NodeLoad{}

@@ -27,14 +27,20 @@ func (s *scene) headline(v *api.View) api.Headline {
 	case len(v.Problems) > 0:
 		return s.problemHeadline(v)
 	case s.screen.Overview:
-		return s.overviewHeadline()
+		return s.overviewHeadline(v.Items)
 	case v.Service != nil:
-		return serviceHeadline(v.Service)
+		return serviceHeadline(v.Service.ID, v.Service.State)
 	}
-	for _, state := range []string{api.StateChecking, api.StateDraining, api.StateDown, api.StateNotReady} {
+	for _, state := range []string{api.StateChecking, api.StateDraining, api.StateDrained, api.StateDown, api.StateNotReady} {
 		if h := s.nodesIn(v, state); h.Level != "" {
 			return h
 		}
+	}
+	if service := findService(s.status.Services, v.ServedBy); service != nil && core.ServiceState(service.State) != core.ServiceRunning {
+		return serviceHeadline(service.ID, service.State)
+	}
+	if v.Tenants != nil {
+		return tenantsHeadline(v)
 	}
 	return s.healthyHeadline(v)
 }
@@ -60,36 +66,37 @@ func (s *scene) problemHeadline(v *api.View) api.Headline {
 	return followedBy(h, s.keysOf(failed, hitrate.Failed))
 }
 
-func (s *scene) overviewHeadline() api.Headline {
-	var parts []string
-	if n := len(s.status.Pools) - len(s.announced); n > 0 {
-		parts = append(parts, human.Count(n, "pool"))
+func (s *scene) overviewHeadline(items []api.Item) api.Headline {
+	counts := map[string]int{}
+	for i := range items {
+		counts[items[i].Kind]++
 	}
-	if n := len(s.status.Services) + len(s.announced); n > 0 {
-		parts = append(parts, human.Count(n, "service"))
+	var parts []string
+	for _, kind := range []string{api.KindPool, api.KindService} {
+		if counts[kind] > 0 {
+			parts = append(parts, human.Count(counts[kind], kind))
+		}
 	}
 	if parts == nil {
 		return newHeadline(api.LevelInfo, "No problems", ". This balancer has no pools or services")
 	}
 	h := newHeadline(api.LevelInfo, "No problems", " in "+strings.Join(parts, " and "))
-	if n := problems.Drained(&s.status); n > 0 {
-		h = followedBy(h, human.Plural(n, "node is", "nodes are")+" drained or down")
-	}
+	h = followedBy(h, problems.HeldNodes(&s.status))
 	if n := problems.NotReady(&s.status); n > 0 {
 		h = followedBy(h, human.Plural(n, "node is", "nodes are")+" not ready")
 	}
 	return h
 }
 
-func serviceHeadline(v *api.ViewService) api.Headline {
+func serviceHeadline(id core.ServiceID, state string) api.Headline {
 	next := ""
-	switch core.ServiceState(v.State) {
+	switch core.ServiceState(state) {
 	case core.ServiceStopped:
 		next = "; the next connection starts it"
 	case core.ServiceFrozen:
 		next = "; the next byte wakes it"
 	}
-	return newHeadline(api.LevelInfo, fmt.Sprintf("Service %s is %s", v.ID, v.State), next)
+	return newHeadline(api.LevelInfo, fmt.Sprintf("Service %s is %s", id, state), next)
 }
 
 // newHeadline returns a headline whose short form omits the detail.
@@ -134,6 +141,8 @@ func wordsOf(state string) stateWords {
 	switch state {
 	case api.StateDraining:
 		return stateWords{"is draining", "are draining", "began draining", hitrate.Drained}
+	case api.StateDrained:
+		return stateWords{"is drained", "are drained", "is drained", hitrate.Drained}
 	case api.StateDown:
 		return stateWords{"is down", "are down", "was taken down", hitrate.Drained}
 	case api.StateNotReady:
@@ -164,18 +173,24 @@ func (s *scene) nodesIn(v *api.View, state string) (h api.Headline) {
 	if len(nodes) == 1 {
 		h = api.Headline{Level: api.LevelInfo, Text: fmt.Sprintf("%s %s%s.", last.Name(), words.became, detail), Short: fmt.Sprintf("%s %s.", last.Name(), words.one)}
 	} else {
-		h = newHeadline(api.LevelInfo, fmt.Sprintf("%s of %s %s", human.Thousands(len(nodes)), human.Count(len(v.Nodes), "node"), words.several),
-			fmt.Sprintf(", most recently %s%s", last.Name(), detail))
-	}
-	if v.Groups != nil {
-		return h
+		which := ", most recently "
+		if last.Since.IsZero() {
+			which = ", among them "
+		}
+		h = newHeadline(api.LevelInfo, fmt.Sprintf("%s of %s %s", human.Thousands(len(nodes)), human.Count(len(v.Nodes), "node"), words.several), which+last.Name()+detail)
 	}
 	sessions := 0
 	for _, n := range nodes {
 		sessions += n.Sessions
 	}
-	if sessions > 0 {
+	switch {
+	case sessions > 0:
 		return followedBy(h, "the drain waits for "+human.Count(sessions, "session"))
+	case len(nodes) == 1 && last.WaitsFor != "":
+		h = followedBy(h, "the drain waits for "+last.WaitsFor)
+	}
+	if v.Groups != nil {
+		return h
 	}
 	return followedBy(h, s.keysOf(nodes, words.moves))
 }
@@ -232,7 +247,12 @@ func (s *scene) healthyHeadline(v *api.View) api.Headline {
 		return newHeadline(api.LevelInfo, "Every group is on one node", nodes)
 	case len(v.Moves) > 0 && s.now.Sub(v.Moves[0].Time) < moveHeadlineTime && v.Moves[0].Cause != string(hitrate.Drained):
 		m := &s.report.Moves[0]
-		return followedBy(newHeadline(api.LevelInfo, causeText(m), s.ago(v.Moves[0].Time)), s.movedText(m))
+		h := newHeadline(api.LevelInfo, s.causeText(m), s.ago(v.Moves[0].Time))
+		isBack := func(n api.ViewNode) bool { return n.ID == m.Node && n.State == api.StateHealthy }
+		if m.Cause == hitrate.Failed && slices.ContainsFunc(v.Nodes, isBack) {
+			h = newHeadline(api.LevelInfo, fmt.Sprintf("%s is healthy again", m.Node), ", after a failure"+s.ago(v.Moves[0].Time))
+		}
+		return followedBy(h, s.movedText(m))
 	case t.CameHome != nil && t.CameHome.Share < goodHitRate:
 		why := "their keys have new homes"
 		if c := t.CameHome; c.Busy > c.Gone+c.Moved {

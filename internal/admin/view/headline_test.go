@@ -43,8 +43,13 @@ func TestHeadlines(t *testing.T) {
 		{"warn: Node n2 in pool p0 is unhealthy: refused. 2 of 3 nodes have failed. 1,617 keys moved to n0; all others stayed.",
 			func(w *world) { fail(w); kill(w, 0, 2); w.move(hitrate.Failed, "n2", 1000, "n0") }},
 		{"warn: Node n2 in pool p0 is degraded: slow.", func(w *world) { w.judge(0, 2, core.Degraded, "slow"); kill(w, 1, 0) }},
-		{"info: n0 began draining 7 s ago. 5 keys moved to n2; all others stayed.", func(w *world) {
+		{"info: n0 is drained.", func(w *world) {
+			w.status.Pools[0].Nodes[0].AdminState = "draining"
+			w.status.Pools[0].Nodes[0].Held = &core.Held{Since: time.Now()}
+		}},
+		{"info: n0 began draining 7 s ago. The drain waits for 2 requests. 5 keys moved to n2; all others stayed.", func(w *world) {
 			w.pass(100)
+			w.status.Pools[0].Nodes[0].InFlight = 2
 			w.status.Pools[0].Nodes[0].AdminState = "draining"
 			w.status.Pools[0].Nodes[0].Held = &core.Held{Since: time.Now()}
 			w.move(hitrate.Drained, "n0", 5, "n2")

@@ -80,12 +80,14 @@ func keyName(k *hitrate.BusyKey, show core.ShowKeys) (name string, masked bool) 
 	}
 	switch {
 	case show == core.ShowKeysNone, show == core.ShowKeysAuto && k.Secret, name == "", !utf8.ValidString(name):
-		return fmt.Sprintf("#%08x", uint64(k.Hash)>>32), true
+		return maskedName(k.Hash), true
 	case k.Cut:
 		return name + "…", true
 	}
 	return name, false
 }
+
+func maskedName(key core.KeyHash) string { return fmt.Sprintf("#%08x", uint64(key)>>32) }
 
 // homes returns the key's homes that accept requests or, if there are none, the successor that
 // takes over.
@@ -132,7 +134,7 @@ func (s *scene) moves() []api.Move {
 	moves := make([]api.Move, min(len(s.report.Moves), maxMoves))
 	for i := range moves {
 		m := &s.report.Moves[i]
-		moves[i] = api.Move{Time: mono.CurrentOffset().UTC(m.First), Cause: string(m.Cause), Node: m.Node, Text: causeText(m) + ": " + s.movedText(m),
+		moves[i] = api.Move{Time: mono.CurrentOffset().UTC(m.First), Cause: string(m.Cause), Node: m.Node, Text: s.causeText(m) + ": " + s.movedText(m),
 			Keys: s.roundKeys(m.Keys), From: s.shares(m.From), To: s.shares(m.To)}
 	}
 	return moves
@@ -146,7 +148,7 @@ func (s *scene) shares(all []hitrate.Share) []api.MovedKeys {
 	return shares
 }
 
-func causeText(m *hitrate.Move) string {
+func (s *scene) causeText(m *hitrate.Move) string {
 	switch m.Cause {
 	case hitrate.Failed, hitrate.Returned:
 		return fmt.Sprintf("%s %s", m.Node, m.Cause)
@@ -154,6 +156,9 @@ func causeText(m *hitrate.Move) string {
 		return fmt.Sprintf("%s was %s", m.Node, m.Cause)
 	case hitrate.Pinned:
 		return "A pin was set"
+	}
+	if s.pool.Kind == core.KeepsData {
+		return "The tenants file or the pins changed"
 	}
 	return "Nodes, weights or pins changed"
 }

@@ -39,7 +39,7 @@ type Tracker interface {
 	Keys(core.PoolID) iter.Seq2[core.KeyHash, float64]
 }
 
-// Options holds the data sources of a Monitor. All fields except Refusals, Activity, Config and AddressCounts are required.
+// Options holds the data sources of a Monitor. All fields except Refusals, Activity, Config, AddressCounts and ProxyUse are required.
 type Options struct {
 	Snapshot *atomic.Pointer[core.Snapshot]
 	Warm     Tracker            // only the Monitor may call these methods
@@ -54,6 +54,9 @@ type Options struct {
 	// Config returns the configuration in use, and AddressCounts the host names that lead to several servers.
 	Config        func() *core.Config
 	AddressCounts func() map[string]int
+
+	// ProxyUse returns how programs such as nginx still use a node. It is called only while there are viewers.
+	ProxyUse func(context.Context, core.PoolID, *core.NodeStatus) *core.ProxyUse
 
 	// Services and ServiceLogs query the supervisor. They are called only for a service's screen.
 	Services    func(context.Context) ([]core.ServiceStatus, error)
@@ -228,7 +231,8 @@ func (m *Monitor) read(pool *core.PoolView) *poolMeter {
 
 // facts holds the inputs of a view other than counters and keys.
 type facts struct {
-	status   core.Status
+	status   core.Status // without the remarks among its problems
+	remarks  []core.Problem
 	events   []api.Event
 	showKeys core.ShowKeys
 	services serviceFacts
@@ -237,13 +241,24 @@ type facts struct {
 // gather collects the facts for screens. m.mu must not be held.
 func (m *Monitor) gather(screens ...api.Screen) *facts {
 	f := &facts{status: m.opts.Status()}
-	f.status.Problems, _ = problems.Split(f.status.Problems)
+	f.status.Problems, f.remarks = problems.Split(f.status.Problems)
 	if len(screens) > 0 {
+		m.askProxies(&f.status)
 		f.events = m.opts.Events(searchedEvents)
 		f.showKeys = m.opts.Settings().ShowKeys
 		f.services = m.askSupervisor(screens, len(f.status.Services) > 0)
 	}
 	return f
+}
+
+// askProxies adds how programs such as nginx still use the held nodes.
+func (m *Monitor) askProxies(s *core.Status) {
+	if m.opts.ProxyUse == nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), supervisorTimeout)
+	defer cancel()
+	core.AddProxyUse(s.Pools, func(pool core.PoolID, n *core.NodeStatus) *core.ProxyUse { return m.opts.ProxyUse(ctx, pool, n) })
 }
 
 // View returns the view of a screen. If its pool or service does not exist, the error is a

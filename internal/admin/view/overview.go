@@ -162,12 +162,11 @@ func (s *scene) poolItems() (items []api.Item) {
 
 // standsForService reports whether a pool has the name of a local service, and its instances as nodes.
 func (s *scene) standsForService(p *core.PoolStatus) bool {
-	service := core.Service{ID: core.ServiceID(p.ID)}
-	return findService(s.status.Services, service.ID) != nil && slices.ContainsFunc(p.Nodes, func(n core.NodeStatus) bool { return n.ID == service.Node(1) })
+	return string(p.Service) == string(p.ID) && findService(s.status.Services, p.Service) != nil
 }
 
 func (s *scene) poolItem(p *core.PoolStatus) api.Item {
-	item := s.item(api.KindPool, string(p.ID), nodesText(p.Nodes), "")
+	item := s.item(api.KindPool, string(p.ID), nodesText(p), "")
 	item.Pool = p.ID
 	item.Counted = true
 	if m := s.meters[p.ID]; m != nil {
@@ -178,7 +177,13 @@ func (s *scene) poolItem(p *core.PoolStatus) api.Item {
 	for i := range p.Nodes {
 		item.Connections += p.Nodes[i].Connections
 	}
-	switch {
+	switch service := findService(s.status.Services, p.Service); {
+	case service != nil:
+		item.State = fmt.Sprintf("service %s is %s", service.ID, serviceState(service))
+	case p.Data != nil && p.Data.Directory != nil:
+		item.Detail = human.Count(listedTenants(p.Data), "listed tenant")
+	case p.Data != nil:
+		item.Detail = human.Count(len(p.Data.Shards), "shard")
 	case p.Moves != nil && p.Moves.Connections > 0:
 		item.Detail = human.Count(groupCount(p.Moves), "group")
 	case p.CameHome != nil:
@@ -187,10 +192,11 @@ func (s *scene) poolItem(p *core.PoolStatus) api.Item {
 	return item
 }
 
-func nodesText(nodes []core.NodeStatus) string {
+func nodesText(p *core.PoolStatus) string {
+	nodes := p.Nodes
 	states := map[string]int{}
 	for i := range nodes {
-		states[problems.State(&nodes[i])]++
+		states[problems.ShownState(p, &nodes[i])]++
 	}
 	switch healthy := states[api.StateHealthy]; {
 	case len(nodes) == 0:
@@ -200,7 +206,13 @@ func nodesText(nodes []core.NodeStatus) string {
 	case healthy+states[api.StateChecking] == len(nodes):
 		return human.Count(len(nodes), "node") + ", none failed"
 	}
-	return fmt.Sprintf("%s of %s healthy", human.Thousands(states[api.StateHealthy]), human.Count(len(nodes), "node"))
+	text := fmt.Sprintf("%s of %s healthy", human.Thousands(states[api.StateHealthy]), human.Count(len(nodes), "node"))
+	for _, state := range []string{api.StateDraining, api.StateDrained} {
+		if states[state] > 0 {
+			text += ", " + human.Thousands(states[state]) + " " + state
+		}
+	}
+	return text
 }
 
 // serviceItems lists the local services and the announced ones.

@@ -40,7 +40,7 @@ func (s *scene) view() *api.View {
 	s.problemSummaries = summarizeProblems(s.status.Problems)
 	s.announced = problems.Announced(&s.status)
 	v := &api.View{Screen: api.ScreenPool, Start: api.ScreenOverview, Time: s.now.UTC().Truncate(time.Millisecond), Cluster: s.status.Cluster, Pool: s.pool.ID,
-		Problems: s.problems(), ProblemCount: len(s.status.Problems),
+		Problems: s.problems(), ProblemCount: len(s.status.Problems), Remarks: s.allRemarks(),
 		Pools: make([]api.ViewPool, len(s.status.Pools)), Keys: s.busyKeys(), Moves: s.moves(), Events: s.recentEvents(), Limited: s.limited()}
 	if len(s.status.Pools) == 1 && len(s.status.Services) == 0 {
 		v.Start = api.ScreenPool
@@ -71,7 +71,10 @@ func (s *scene) view() *api.View {
 		v.History, v.Groups = s.meter.history.view(s.now.Sub(s.clock.started), &v.Totals), s.groups(v, own.Moves)
 		v.History.Start = historyStart(s.clock.started, s.now)
 		v.RouteKeys = s.routeKeys()
+		v.Pins, v.PinCount = s.pins()
+		v.Tenants = s.tenants(v, own)
 		s.addAgents(v)
+		s.addService(v, own.Service)
 	}
 	v.Headline = s.headline(v)
 	return v
@@ -109,7 +112,7 @@ func (s *scene) figures(p *core.PoolStatus) ([]api.ViewNode, api.Totals) {
 	nodes := make([]api.ViewNode, len(listed))
 	byID := make(map[core.NodeID]*api.Figures, len(listed))
 	for i := range listed {
-		nodes[i] = viewNode(&listed[i])
+		nodes[i] = viewNode(p, &listed[i])
 		byID[listed[i].ID] = &nodes[i].Figures
 		t.Connections += nodes[i].Connections
 	}
@@ -142,8 +145,8 @@ func (s *scene) figures(p *core.PoolStatus) ([]api.ViewNode, api.Totals) {
 	return nodes, t
 }
 
-func viewNode(n *core.NodeStatus) api.ViewNode {
-	v := api.ViewNode{ID: n.ID, Address: n.Address, Label: n.Label, Zone: n.Zone, Weight: n.Weight, State: problems.State(n), Since: n.Since, Reason: problems.PlainReason(n.Reason),
+func viewNode(p *core.PoolStatus, n *core.NodeStatus) api.ViewNode {
+	v := api.ViewNode{ID: n.ID, Address: n.Address, Label: n.Label, Zone: n.Zone, Weight: n.Weight, State: problems.ShownState(p, n), Since: n.Since, Reason: problems.PlainReason(n.Reason),
 		Sessions: n.Sessions, Figures: api.Figures{InFlight: n.InFlight, Connections: n.Connections}}
 	if v.State == api.StateSuspect {
 		v.Reason = n.Suspicion
@@ -154,6 +157,12 @@ func viewNode(n *core.NodeStatus) api.ViewNode {
 		if n.Held.Cause == core.CauseTerminating {
 			v.Reason = cmp.Or(v.Reason, core.CauseTerminating)
 		}
+	}
+	switch v.State {
+	case api.StateDraining:
+		v.WaitsFor = problems.DrainWaitsFor(p, n)
+	case api.StateDrained:
+		v.Since = time.Time{} // only the start of the drain is known
 	}
 	if n.Via != "" {
 		v.Reason = strings.TrimPrefix(v.Reason+"; reached through "+string(n.Via), "; ")

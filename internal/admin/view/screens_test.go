@@ -232,7 +232,7 @@ func TestChartScales(t *testing.T) {
 
 func TestOverviewListsAServiceBehindAPoolOnce(t *testing.T) {
 	inWorld(t, 1, 1, func(t *testing.T, w *world) {
-		w.status.Pools[0].Nodes[0].ID = "p0-1"
+		w.status.Pools[0].Service = "p0"
 		w.status.Services = []core.ServiceStatus{{ID: "p0", Address: ":81", State: "running", Instances: 1, Memory: 50 << 20}}
 		w.pass(20, func() { w.serve(0, 0, 200, 1, time.Millisecond) })
 		items := slices.DeleteFunc(w.show(api.Screen{Overview: true}).Items, func(i api.Item) bool { return i.Name != "p0" })

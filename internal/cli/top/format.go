@@ -64,7 +64,8 @@ func figure(name, value string) line { return join(dim.of("  "+name+" "), plain.
 
 // states returns the node states, worst first.
 func states() []string {
-	return []string{api.StateUnhealthy, api.StateDegraded, api.StateSuspect, api.StateDown, api.StateDraining, api.StateNotReady, api.StateChecking, api.StateHealthy}
+	return []string{api.StateUnhealthy, api.StateDegraded, api.StateSuspect, api.StateDown, api.StateDraining, api.StateDrained, api.StateNotReady, api.StateChecking, api.StateAsleep,
+		api.StateHealthy}
 }
 
 func stateStyle(state string) style {
@@ -73,6 +74,8 @@ func stateStyle(state string) style {
 		return good
 	case api.StateUnhealthy:
 		return bad
+	case api.StateAsleep:
+		return dim
 	}
 	return warn
 }

@@ -23,6 +23,9 @@ type balancer struct {
 	client *client.Client
 	mu     sync.Mutex
 	made   []string
+
+	warning     string // of every response
+	refusalCode string // if set, changes are refused with this code unless they are forced
 }
 
 func newBalancer(t *testing.T) *balancer {
@@ -41,25 +44,27 @@ func (b *balancer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	etag := fmt.Sprintf(`"%d"`, len(b.made))
-	var answer any = api.Changed{}
+	body, _ := io.ReadAll(r.Body)
+	var answer any = api.Changed{Warning: b.warning}
 	refuse := func(status int, why string) {
 		w.Header().Set("Content-Type", "application/problem+json")
 		w.WriteHeader(status)
-		answer = api.Problem{Detail: why}
+		answer = api.Problem{Detail: why, Code: b.refusalCode}
 	}
 	switch key := r.URL.Query().Get("key"); {
 	case key == "refused":
 		refuse(http.StatusNotFound, "no such thing")
+	case b.refusalCode != "" && !strings.Contains(string(body), "force"):
+		refuse(http.StatusConflict, "use --force")
 	case r.Method == http.MethodGet:
-		answer = api.Key{Pool: "functions", Key: key, Slot: 2117, Exception: "pin", Homes: []core.NodeID{"node-03"}, Next: []core.NodeID{"node-02", "node-01"},
+		answer = api.Key{Warning: b.warning, Pool: "functions", Key: key, Slot: 2117, Exception: "pin", Placed: "by a pin", Homes: []core.NodeID{"node-03"}, Next: []core.NodeID{"node-02", "node-01"},
 			Spread: api.Spread{Homes: 1, Reason: "pin", Text: "the key is pinned"}}
 	case r.URL.Query().Has("dry_run"):
-		answer = api.Changed{Preview: &api.Preview{ETag: etag, Lines: []string{"115 keys (11.5 %) get a new home. Their next request is cold.",
+		answer = api.Changed{Warning: b.warning, Preview: &api.Preview{ETag: etag, Lines: []string{"115 keys (11.5 %) get a new home. Their next request is cold.",
 			"Most go to node-09 (21), node-04 (17), node-12 (14), 7 others.", "No other key moves. Open requests finish where they are."}}}
 	case r.Header.Get("If-Match") != etag:
 		refuse(http.StatusPreconditionFailed, "stale")
 	default:
-		body, _ := io.ReadAll(r.Body)
 		b.made = append(b.made, r.Method+" "+strings.TrimPrefix(r.RequestURI, "/api/v1/pools/functions/")+string(body))
 	}
 	json.NewEncoder(w).Encode(answer)
@@ -142,6 +147,31 @@ func TestStalePreviewIsRefetched(t *testing.T) {
 	shows(t, s, "[ n  keep it ]")
 	b.use(s, "y")
 	shows(t, s, "node-02 is draining")
+}
+
+func TestWarningsAndRemarksAreShown(t *testing.T) {
+	b := newBalancer(t)
+	b.warning = "no request can have this key"
+	v := sample(3)
+	v.Remarks = []string{"A rebalance is running."}
+	s := showing(v, 120, 30)
+	for _, keys := range []string{"/Typo\n", "p\n", "y"} { // the key, the preview of its pin, and the result
+		b.use(s, keys)
+		shows(t, s, b.warning)
+	}
+	b.use(s, "\n!")
+	shows(t, s, "Remark: A rebalance is running.")
+}
+
+func TestRefusedDrainCanBeForced(t *testing.T) {
+	b := newBalancer(t)
+	b.refusalCode = core.CodeLastNode
+	s := showing(sample(3), 80, 24)
+	b.use(s, "d")
+	shows(t, s, "d preview with --force")
+	if got, want := b.use(s, "dy"), `POST nodes/node-02/drain{"force":true}`; got != want {
+		t.Errorf("changes = %s, want %s", got, want)
+	}
 }
 
 func TestFailuresAreShown(t *testing.T) {

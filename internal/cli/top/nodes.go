@@ -115,6 +115,8 @@ func (s *state) nodeList(width, rows int) []line {
 	describe := s.warmColumns
 	if s.view.Groups != nil {
 		describe = s.shareColumns
+	} else if s.view.Tenants != nil {
+		describe = s.tenantColumns
 	}
 	columns := describe(width - nameWidth - agentWidth - 13)
 	lines := []line{join(gap(1), s.heading("NODE", byName).left(nameWidth+2), dim.of("AGENT").left(agentWidth), s.heading("STATE", byState).left(10), columns.head)}

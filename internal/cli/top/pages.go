@@ -18,6 +18,11 @@ func errorPage(title string, err error) *page {
 	return &page{title: title, content: fixed(warn.of(err.Error()))}
 }
 
+// warningLines renders a warning of the balancer, which may be empty.
+func warningLines(text string) []line {
+	return when(text != "", []line{withLevel(api.LevelWarn, text)})
+}
+
 func nodePage(id core.NodeID) *page {
 	return &page{
 		title:   "Node " + string(id),
@@ -37,14 +42,18 @@ func (s *state) nodeDetails(id core.NodeID) []line {
 		return []line{plain.of("It is no longer in the pool.")}
 	}
 	lines := []line{
-		join(stateStyle(n.State).of(n.State), plain.of(s.duration(n.Since)+when(n.Sessions > 0, ", waits for "+human.Count(n.Sessions, "session"))+when(n.Reason != "", ": "+n.Reason))),
+		join(stateStyle(n.State).of(n.State), plain.of(s.duration(n.Since)+when(n.WaitsFor != "", ", waits for "+n.WaitsFor)+when(n.Reason != "", ": "+n.Reason))),
 		plain.of(fmt.Sprintf("%s%s, weight %g%s", n.Address, when(n.Zone != "", ", zone "+n.Zone), n.Weight, when(n.Agent != "", ", announced by "+n.Agent))),
 	}
 	if s.view.Groups != nil {
 		return append(lines, s.nodeGroups(n)...)
 	}
+	keys := fmt.Sprintf("%s%s; in the last hour %s moved here, %s left", s.about(), human.Count(n.Warm, "warm key"), human.Thousands(n.MovedHere), human.Thousands(n.Left))
+	if s.view.Tenants != nil {
+		keys = "tenants: " + n.Tenants
+	}
 	lines = append(lines,
-		plain.of(fmt.Sprintf("%s%s; in the last hour %s moved here, %s left", s.about(), human.Count(n.Warm, "warm key"), human.Thousands(n.MovedHere), human.Thousands(n.Left))),
+		plain.of(keys),
 		plain.of(fmt.Sprintf("%s requests/s, %s in flight%s", human.Rate(n.Rate), human.Thousands(n.InFlight), when(n.Connections > 0, ", "+human.Count(int(n.Connections), "connection")))),
 		plain.of(fmt.Sprintf("errors %s, p50 %s, p99 %s", errorShare(n.Errors, n.Rate), latency(n.P50), latency(n.P99))),
 	)
@@ -87,11 +96,10 @@ func (s *state) explain(name string) call {
 }
 
 func (s *state) keyDetails(k *api.Key) []line {
-	exception := k.Exception
-	if exception == "pin" {
-		exception = "pinned"
+	lines := append(warningLines(k.Warning), plain.of(fmt.Sprintf("pool %s%s", k.Pool, when(k.Placed != "", ", placed "+k.Placed))))
+	if k.Remembered != nil {
+		lines = append(lines, plain.of(k.Remembered.Text))
 	}
-	lines := []line{plain.of(fmt.Sprintf("pool %s, slot %s%s", k.Pool, human.Thousands(int(k.Slot)), when(exception != "", ", but "+exception)))}
 	for _, busy := range s.view.Keys {
 		if busy.Key == k.Key && !busy.Masked {
 			lines = append(lines, plain.of(fmt.Sprintf("%s%s requests/s, %s of the nodes' busy time", when(busy.About, "about "), human.Rate(busy.Rate), human.PercentClamped(busy.Busy, 1))))

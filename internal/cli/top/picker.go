@@ -123,6 +123,12 @@ func (s *state) keyChoices() (choices []choice) {
 			choices = append(choices, choice{name: k.Key, note: "key at " + homes(k, 1).String(), isKey: true})
 		}
 	}
+	for _, p := range s.view.Pins {
+		isListed := slices.ContainsFunc(choices, func(c choice) bool { return c.name == p.Key })
+		if !p.Masked && !isListed {
+			choices = append(choices, choice{name: p.Key, note: "key at " + names(p.Homes, ", ") + " pinned", also: "pinned", isKey: true})
+		}
+	}
 	return choices
 }
 

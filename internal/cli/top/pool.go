@@ -55,8 +55,12 @@ func (s *state) requestTotals() []line {
 		}
 		return join(l, joinFitting(s.width-l.width(), rest...))
 	}
+	first := row(share, " came home", home, reasons...)
+	if s.view.Tenants != nil {
+		first = s.tenantTotals()
+	}
 	return []line{
-		row(share, " came home", home, reasons...),
+		first,
 		row(human.Rate(t.Rate), " requests/s", rate,
 			join(dim.of("  errors "), errorShare(t.Errors, t.Rate)), when(t.Queued > 0, figure("queued", human.Thousands(t.Queued))),
 			when(t.Connections > 0, figure("connections", human.Thousands(t.Connections))),
@@ -100,7 +104,7 @@ func (s *state) poolBody() []line {
 	left, right := s.columnWidths()
 	events := s.events(right)
 	bottom := []line(nil)
-	if height := chartRows - 2; height > 0 && s.view.Groups != nil {
+	if height := chartRows - 2; height > 0 && (s.view.Groups != nil || s.view.Tenants != nil) {
 		events, bottom = nil, beside(left, s.rateSeries().chart(left, height), stack(height, nil, events))
 	} else if height > 0 {
 		bottom = beside(left, s.cameHomeSeries().chart(left, height), s.rateSeries().chart(right, height))

@@ -92,10 +92,14 @@ func (s *state) allProblems(width int) []line {
 
 func problemsPage() *page {
 	return &page{title: "Problems", content: func(s *state) []line {
-		if len(s.view.Problems) == 0 {
-			return []line{plain.of("There are no problems.")}
-		}
 		width, _ := s.dialogSize()
-		return s.allProblems(width)
+		lines := s.allProblems(width)
+		if len(lines) == 0 {
+			lines = []line{plain.of("There are no problems.")}
+		}
+		for _, text := range s.view.Remarks {
+			lines = slices.Concat(lines, []line{nil}, hanging(dim.of("Remark: "), plain.of(text), width))
+		}
+		return lines
 	}}
 }

@@ -22,30 +22,34 @@ type update func(*state) call
 type change struct {
 	verb, title, done string
 	send              func(context.Context, *client.Client) (*api.Changed, error)
+	forced            *change // the same change with --force, or nil
 }
 
 func drain(pool core.PoolID, id core.NodeID) change {
-	return change{"drain", "Drain " + string(id) + "?", string(id) + " is draining. u undoes that.",
-		func(ctx context.Context, c *client.Client) (*api.Changed, error) {
-			return c.Drain(ctx, pool, id, api.Hold{})
-		}}
+	with := func(h api.Hold) change {
+		return change{verb: "drain", title: "Drain " + string(id) + "?", done: string(id) + " is draining. u undoes that.",
+			send: func(ctx context.Context, c *client.Client) (*api.Changed, error) { return c.Drain(ctx, pool, id, h) }}
+	}
+	c := with(api.Hold{})
+	c.forced = new(with(api.Hold{Force: true}))
+	return c
 }
 
 func undrain(pool core.PoolID, id core.NodeID) change {
-	return change{"undrain", "Undrain " + string(id) + "?", string(id) + " is undrained.",
-		func(ctx context.Context, c *client.Client) (*api.Changed, error) { return c.Undrain(ctx, pool, id) }}
+	return change{verb: "undrain", title: "Undrain " + string(id) + "?", done: string(id) + " is undrained.",
+		send: func(ctx context.Context, c *client.Client) (*api.Changed, error) { return c.Undrain(ctx, pool, id) }}
 }
 
 func pin(pool core.PoolID, key string, ids []core.NodeID) change {
-	return change{"pin", "Pin " + short(key) + " to " + names(ids, ", ") + "?", short(key) + " is pinned to " + names(ids, ", ") + ".",
-		func(ctx context.Context, c *client.Client) (*api.Changed, error) {
+	return change{verb: "pin", title: "Pin " + short(key) + " to " + names(ids, ", ") + "?", done: short(key) + " is pinned to " + names(ids, ", ") + ".",
+		send: func(ctx context.Context, c *client.Client) (*api.Changed, error) {
 			return c.SetPin(ctx, pool, api.Pin{Key: key, Nodes: ids})
 		}}
 }
 
 func unpin(pool core.PoolID, key string) change {
-	return change{"unpin", "Unpin " + short(key) + "?", short(key) + " is unpinned.",
-		func(ctx context.Context, c *client.Client) (*api.Changed, error) { return c.RemovePin(ctx, pool, key) }}
+	return change{verb: "unpin", title: "Unpin " + short(key) + "?", done: short(key) + " is unpinned.",
+		send: func(ctx context.Context, c *client.Client) (*api.Changed, error) { return c.RemovePin(ctx, pool, key) }}
 }
 
 // short truncates a long key, so that it does not push the preview off the screen.
@@ -55,10 +59,11 @@ func short(key string) string { return plain.of(key).name(56).String() }
 type question struct {
 	change
 	scroller
-	shown *api.Preview // nil until the preview arrives
-	again bool
-	onYes bool
-	sent  bool
+	shown   *api.Preview // nil until the preview arrives
+	warning string
+	again   bool
+	onYes   bool
+	sent    bool
 }
 
 func (s *state) ask(c change) call {
@@ -73,20 +78,38 @@ func (q *question) preview(ctx context.Context, c *client.Client) update {
 		switch {
 		case s.dialog != q: // the user has closed the dialog
 		case err != nil:
-			s.dialog = errorPage("Cannot "+q.verb, err)
+			s.dialog = q.refusal(err)
 		case answer.Preview == nil:
 			s.dialog = errorPage("No preview", errors.New("the balancer returned no preview; check with 'roost status' whether it made the change"))
 		default:
 			q.shown = answer.Preview
+			q.warning = answer.Warning
 		}
 		return nil
 	}
 }
 
+// refusal returns the page for a preview that has failed. It offers --force if that would help.
+func (q *question) refusal(err error) *page {
+	p := errorPage("Cannot "+q.verb, err)
+	if refused, ok := errors.AsType[*client.Problem](err); ok && refused.Problem.Code == core.CodeLastNode && q.forced != nil {
+		p.hints = []line{hint("d", "preview with --force")}
+		p.act = func(s *state, key rune) call {
+			if key != 'd' {
+				return nil
+			}
+			return s.ask(*q.forced)
+		}
+	}
+	return p
+}
+
 func (q *question) apply(ctx context.Context, c *client.Client) update {
-	_, err := q.send(ctx, c.IfMatch(q.shown.ETag))
+	answer, err := q.send(ctx, c.IfMatch(q.shown.ETag))
 	return func(s *state) call {
 		switch code := status(err); {
+		case err == nil && answer.Warning != "":
+			s.dialog = &page{title: q.done, content: fixed(warningLines(answer.Warning)...)}
 		case err == nil:
 			s.dialog = nil
 			s.setNotice(good.of(q.done))
@@ -136,6 +159,7 @@ func (q *question) text(s *state) []line {
 	if q.shown == nil {
 		return s.titled(q.title, append(body, dim.of("Loading the preview…")))
 	}
+	body = append(body, warningLines(q.warning)...)
 	for _, l := range q.shown.Lines {
 		body = append(body, plain.of(l))
 	}

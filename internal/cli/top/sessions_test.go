@@ -11,7 +11,7 @@ func TestPoolShowsKeepsAndTheSessionsOfADrain(t *testing.T) {
 	v := sample(3)
 	v.Keeps = "sessions"
 	v.Nodes[0].State = api.StateDraining
-	v.Nodes[0].Sessions = 1204
+	v.Nodes[0].WaitsFor = "1,204 sessions"
 	s := showing(v, 100, 40)
 	if title := s.title("live").String(); !strings.Contains(title, "keeps: sessions") {
 		t.Errorf("title = %q, want it to contain \"keeps: sessions\"", title)

@@ -29,8 +29,12 @@ func Mistake(m *core.Mistake) string {
 }
 
 // FirstFew joins the first few items, to keep a table cell short.
-func FirstFew(all []string) string {
+func FirstFew[T ~string](names []T) string {
 	const most = 3
+	all := make([]string, len(names))
+	for i, name := range names {
+		all[i] = string(name)
+	}
 	if len(all) <= most {
 		return strings.Join(all, ", ")
 	}

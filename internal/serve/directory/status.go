@@ -54,12 +54,15 @@ func (k *Keeper) describe(p *pool) *core.DirectoryStatus {
 		}
 	}
 	for name, since := range p.list.Held {
-		if now.Sub(since) > p.moveWait {
-			s.Overdue = append(s.Overdue, core.HeldTenant{Name: name, Since: offset.UTC(since)})
+		s.HeldTenants = append(s.HeldTenants, core.HeldTenant{Name: name, Since: offset.UTC(since)})
+	}
+	slices.SortFunc(s.HeldTenants, func(a, b core.HeldTenant) int { return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Name, b.Name)) })
+	s.HeldTenants = firstFew(s.HeldTenants)
+	for _, t := range s.HeldTenants {
+		if offset.UTC(now).Sub(t.Since) > p.moveWait {
+			s.Overdue = append(s.Overdue, t)
 		}
 	}
-	slices.SortFunc(s.Overdue, func(a, b core.HeldTenant) int { return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Name, b.Name)) })
-	s.Overdue = firstFew(s.Overdue)
 	if p.fault == "" {
 		s.Ignored = p.ignoredLines(now)
 	}

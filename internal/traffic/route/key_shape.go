@@ -97,7 +97,10 @@ func firstMistake(p *core.KeyProgram, key string) (rule, corrected string) {
 // mistakeInPart is like firstMistake, for a key that consists of one part.
 func mistakeInPart(from core.KeySource, key string) (rule, corrected string) {
 	isHost := from == core.FromHost || from == core.FromSNI
-	switch {
+	isTrimmed := isHost || from == core.FromPath || from == core.FromSegment || from == core.FromField
+	switch trimmed := strings.Trim(key, " \t"); {
+	case isTrimmed && key != trimmed:
+		return "neither begins nor ends with a space", trimmed
 	case from == core.FromPath && strings.Contains(key, "?"):
 		path, _, _ := strings.Cut(key, "?")
 		return "excludes the query", path

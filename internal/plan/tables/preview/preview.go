@@ -28,7 +28,9 @@ type Draft struct {
 	Delayed bool                // the added node first waits for a node to replace; After shows the end of that wait
 	// Remembered, if not nil, returns the node that the pool remembers for a key, or "".
 	Remembered func(core.KeyHash) core.NodeID
-	Differs    bool // the leader's table differs from the one this balancer would build
+	// Sessions holds the sessions in use on each node, for all balancers. It is nil if the pool does not remember them.
+	Sessions map[core.NodeID]int
+	Differs  bool // the leader's table differs from the one this balancer would build
 }
 
 // tally counts keys or slots by how their first home changes.

@@ -27,7 +27,9 @@ func (c *comparison) drainsSessions() bool {
 func (c *comparison) describeSessions() []string {
 	var lines []string
 	switch {
-	case c.keys.moved > 0:
+	case c.endsSessions() && c.hasSessions(c.keys.moved):
+		lines = append(lines, c.countSessionsOfNode(c.keys.moved, "loses its node", "lose their node")+".")
+	case !c.endsSessions() && c.keys.moved > 0:
 		lines = append(lines, c.countSessions(c.keys.moved, "loses its node", "lose their node")+".")
 	case c.endsSessions():
 		lines = append(lines, fmt.Sprintf("Any sessions on %s lose their node.", c.name(c.node)))
@@ -54,8 +56,8 @@ func (c *comparison) endsSessions() bool {
 
 func (c *comparison) describeSessionDrain() string {
 	subject := "Its sessions stay"
-	if c.keys.later > 0 {
-		subject = c.countSessions(c.keys.later, "in use stays there", "in use stay there")
+	if c.hasSessions(c.keys.later) {
+		subject = c.countSessionsOfNode(c.keys.later, "in use stays there", "in use stay there")
 	}
 	if idle := c.After.Settings.Remember; idle > 0 {
 		subject += " until unused for " + human.DurationExact(idle)
@@ -64,6 +66,29 @@ func (c *comparison) describeSessionDrain() string {
 		subject += ", and for at most " + human.DurationExact(deadline)
 	}
 	return fmt.Sprintf("%s gets no new sessions. %s.", c.name(c.node), subject)
+}
+
+// hasSessions reports whether the node of the change has sessions in use. sampled is their number among the recent keys.
+func (c *comparison) hasSessions(sampled float64) bool {
+	if c.Sessions == nil {
+		return sampled > 0
+	}
+	return c.Sessions[c.name(c.node)] > 0
+}
+
+// countSessionsOfNode is like countSessions, for the node of the change. It prefers the number that a drain waits for,
+// because the recent keys include idle sessions, and lack those of other balancers.
+func (c *comparison) countSessionsOfNode(sampled float64, one, many string) string {
+	if c.Sessions == nil {
+		return c.countSessions(sampled, one, many)
+	}
+	all := 0
+	for _, n := range c.Sessions {
+		all += n
+	}
+	n := c.Sessions[c.name(c.node)]
+	share := " (" + human.PercentNonzero(float64(n)/float64(all)) + ") "
+	return human.Plural(n, "session"+share+one, "sessions"+share+many)
 }
 
 // countSessions returns the start of a sentence about n sessions, followed by the phrase one or many. n must be positive.

@@ -35,10 +35,18 @@ type tally struct {
 func (p *pool) move(h *history, v *visit, since mono.Time, now second) keyMove {
 	m := keyMove{key: v.key, cause: p.unavailableCause(h.home, since), node: h.home, from: h.home, to: v.node, seen: h.seenHome}
 	back, wasOut := p.returns[v.node]
-	switch ex := p.view.Table.Exception(v.key); {
+	ex := p.view.Table.Exception(v.key)
+	isPinned := ex != nil && ex.Cause == core.Pin
+	pinnedTo, leftPinned := p.leftPins[v.key]
+	returnsToItsPin := wasOut && leftPinned && pinnedTo == v.node
+	delete(p.leftPins, v.key)
+	switch {
 	case m.cause != "":
 		set(&p.returns, h.home, 0)
-	case ex != nil && ex.Cause == core.Pin && !(wasOut && h.moved != 0 && h.from == v.node):
+		if isPinned {
+			set(&p.leftPins, v.key, h.home)
+		}
+	case isPinned && !returnsToItsPin:
 		m.cause = Pinned
 		m.node = core.NoNode
 	case wasOut && (back == 0 || h.seenHome <= back || (h.moved != 0 && h.moved <= back && h.from == v.node)):

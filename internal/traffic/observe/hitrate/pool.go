@@ -30,7 +30,8 @@ type pool struct {
 	view      *core.PoolView
 	keys      map[core.KeyHash]history
 	others    map[pair]stay
-	returns   map[core.NodeRef]second // nodes that keys had to leave, and when the first key returned
+	returns   map[core.NodeRef]second       // nodes that keys had to leave, and when the first key returned
+	leftPins  map[core.KeyHash]core.NodeRef // the nodes that keys had to leave while they were pinned
 	counts    Counts
 	busiest   busiest
 	failures  failures
@@ -167,6 +168,7 @@ func (p *pool) unavailableCause(ref core.NodeRef, since mono.Time) Cause {
 func (p *pool) expire(now second) {
 	s := p.sample.Load()
 	drop(&p.keys, func(key core.KeyHash, h history) bool { return !h.seen.warm(now) || s.weightOf(key) == 0 })
+	drop(&p.leftPins, func(key core.KeyHash, _ core.NodeRef) bool { return !p.keys[key].seen.warm(now) })
 	drop(&p.others, func(at pair, st stay) bool { return !st.seen.warm(now) || s.weightOf(at.key) == 0 })
 }
 

@@ -123,6 +123,7 @@ func (t *Tracker) follow(s *core.Snapshot) {
 				p.keys = nil
 				p.others = nil
 				p.returns = nil
+				p.leftPins = nil
 				p.failures = failures{}
 				t.dropMoves(p)
 			} else if p.view.Table != view.Table {

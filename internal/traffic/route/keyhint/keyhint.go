@@ -31,7 +31,9 @@ func Of(wanted *core.KeyOp, sentIn core.KeySource, sent string) core.Likeness {
 	b = stem(b, sent)
 	isSameStem := len(a) >= 3 && bytes.Equal(a, b)
 	isTypo := min(len(a), len(b)) >= 5 && isOneEditApart(a, b) // shorter words, such as room and zoom, often differ by a letter
-	if isSameStem || isTypo || (len(a) >= 4 && isSwapped(a, b)) {
+	// Scripts add cookies and parameters of all kinds, but few header fields.
+	isLetterAdded := sentIn == core.FromField && min(len(a), len(b)) >= 3 && len(a) != len(b) && isOneEditApart(a, b)
+	if isSameStem || isTypo || isLetterAdded || (len(a) >= 4 && isSwapped(a, b)) {
 		return core.Similar
 	}
 	return core.NoEvidence
