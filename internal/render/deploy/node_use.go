@@ -98,7 +98,9 @@ func countConnections(to map[netip.AddrPort]bool, programs []*target) (count int
 	if err != nil {
 		return 0
 	}
+	//lint:ignore SA1019 Netlink is faster, but needs a parser of our own, and this runs only while someone looks at a drain.
 	v4, _ := proc.NetTCP()
+	//lint:ignore SA1019 As above.
 	v6, _ := proc.NetTCP6() // fails if IPv6 is off
 	var owners *socketOwners
 	for _, c := range slices.Concat(v4, v6) {
