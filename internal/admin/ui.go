@@ -6,6 +6,7 @@ import (
 	"encoding/base64"
 	"io"
 	"net/http"
+	"regexp"
 	"strconv"
 	"strings"
 )
@@ -20,6 +21,7 @@ const textHTML = "text/html; charset=utf-8"
 func uiHandler() http.HandlerFunc {
 	style := joinUI("page.css")
 	script := joinUI("text.js", "session.js", "picture.js", "panels.js", "problems.js", "overview.js", "groups.js", "tenants.js", "service.js", "dialogs.js", "main.js")
+	script = regexp.MustCompile(`(?m)^ *(//.*\n)?`).ReplaceAllString(script, "") // browsers need neither indentation nor lines of comments
 	html := strings.NewReplacer("/* style */", style, "/* script */", script).Replace(joinUI("page.html"))
 	policy := "default-src 'none'; script-src " + hashSource(script) + "; style-src " + hashSource(style) +
 		"; connect-src 'self'; img-src data:; base-uri 'none'; form-action 'none'; frame-ancestors 'none'" +

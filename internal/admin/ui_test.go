@@ -9,8 +9,8 @@ func TestPageIsOneSmallFileWithMatchingCSP(t *testing.T) {
 	w := call(New(Options{}), "GET", "/ui", "")
 	html := w.Body.String()
 	policy := w.Header().Get("Content-Security-Policy")
-	if w.Code != 200 || len(html) > 90_000 {
-		t.Errorf("GET /ui: status %d with %d bytes, want 200 and at most 90000", w.Code, len(html))
+	if w.Code != 200 || len(html) > 85_000 {
+		t.Errorf("GET /ui: status %d with %d bytes, want 200 and at most 85000", w.Code, len(html))
 	}
 	inside := func(open, end string) string {
 		_, rest, _ := strings.Cut(html, open)
