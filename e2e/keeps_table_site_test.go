@@ -260,7 +260,8 @@ func inService(n core.NodeStatus) bool {
 	return n.Health == "healthy" && n.AdminState == "up" && n.Effective == n.Weight
 }
 
-func isUnhealthy(n core.NodeStatus) bool { return n.Health == "unhealthy" }
+// isUnhealthy also checks the weight, because status shows a node's health a moment before requests follow it.
+func isUnhealthy(n core.NodeStatus) bool { return n.Health == "unhealthy" && n.Effective == 0 }
 
 // keepsNode is a node that can stop and start again at the same address.
 type keepsNode struct {
