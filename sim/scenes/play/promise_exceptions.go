@@ -26,6 +26,10 @@ const (
 	// key could empty the pool.
 	MostNodesFail Exception = "most nodes fail"
 
+	// MayBeStandby: no sound node passes its check, and one says in its response that it cannot serve. It gets no POST, because a
+	// standby looks the same, and would lose the write.
+	MayBeStandby Exception = "may be a standby"
+
 	// BriefLapses: a node flaps, and has no check, or its silences rarely outlast the connect timeout of a request. Most requests are
 	// only late, and a balancer with few of them cannot tell that from a slow node.
 	BriefLapses Exception = "brief lapses"
@@ -122,7 +126,11 @@ func (o *observer) exceptionForKey(at *node) Exception {
 	}
 	hangsUnnoticed := o.passesChecks(at) && at.listens() && at.process.hung > 0
 	mostHaveFailed := o.stranded.mostFailedAt > 0 && o.now-o.stranded.mostFailedAt < longestFailover
+	const rising = 5 // seconds in which a node passes enough checks to return
+	hasDeclined := o.stranded.declinedAt > 0 && o.now-o.stranded.declinedAt < rising
 	switch {
+	case o.Scene.Posts > 0 && hasDeclined:
+		return MayBeStandby
 	case o.Scene.Kind == scene.Rooms && o.passesChecks(at):
 		return RoomsFollowChecks
 	case mostHaveFailed:

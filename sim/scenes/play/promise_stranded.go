@@ -19,6 +19,7 @@ const (
 type strandedCheck struct {
 	servableFrom float64 // since when some node has been sound
 	healthyFrom  float64 // likewise, and has passed its checks
+	declinedAt   float64 // when the only sound nodes last failed their checks with a bad status
 	mostFailedAt float64 // see mostNodesFail
 	runs         map[int]*failureRun
 }
@@ -41,6 +42,9 @@ func (o *observer) checkLinks() {
 	}
 	if !slices.ContainsFunc(o.listed, func(n *node) bool { return n.isSound() && o.check(n) == checkPasses }) {
 		o.stranded.healthyFrom = o.now
+		if slices.ContainsFunc(o.listed, func(n *node) bool { return n.isSound() && o.check(n) == checkFails }) {
+			o.stranded.declinedAt = o.now
+		}
 	}
 	if o.mostNodesFail() {
 		o.stranded.mostFailedAt = o.now
