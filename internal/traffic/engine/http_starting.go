@@ -11,7 +11,7 @@ import (
 // withholdRequest begins that wait. input holds the client's unconsumed bytes.
 func (l *loop) withholdRequest(ex *exchange, input []byte) {
 	l.saveInput(ex.client, input)
-	ex.upload.withheld = true
+	ex.Withheld = true
 	ex.upload.complete = true // the request has no body
 	l.arm(ex.node, 1)
 }
@@ -20,7 +20,7 @@ func (l *loop) withholdRequest(ex *exchange, input []byte) {
 func (l *loop) checkStart(ex *exchange) {
 	switch {
 	case !ex.AwaitsStart():
-		ex.upload.withheld = false
+		ex.Withheld = false
 		l.sendRequest(ex, l.input(ex.client))
 	case ex.HasWaitedForStart(l.now):
 		l.failAttempt(ex, core.StageSend, core.FaultClientGone, proxy.ErrStillStarting) // this fault does not blame the node

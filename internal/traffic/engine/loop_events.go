@@ -162,7 +162,7 @@ func (l *loop) nodeTimeout(ex *exchange) {
 	u := &ex.upload
 	uploads := !u.complete && l.now.Sub(u.lastProgress) < ex.Settings().BodyTimeout
 	switch {
-	case u.withheld:
+	case ex.Withheld:
 		l.checkStart(ex)
 	case u.early == responseHeld || u.early == responseDue:
 		l.holdTimeout(ex)

@@ -15,7 +15,7 @@ func recordSession(s *search, c choice) {
 	if c.why == core.WhyRemembered || c.why == core.WhyLeastBusy {
 		Bind(s.pool, s.hash, c.node, s.now)
 	} else {
-		s.request.binds = true
+		s.request.facts.set(binds, true)
 	}
 }
 
@@ -46,7 +46,7 @@ func KeepInUse(p *core.PoolView, k core.KeyHash, node *core.Live, now mono.Time)
 // raw connection, or has sent a response that shows that it serves the key, which a busy response does not. p must be the
 // view that was passed to Begin.
 func Accepted(p *core.PoolView, a *core.Attempt, r *Request, now mono.Time) {
-	if r.binds && !learnedMeanwhile(p, a, r, now) {
+	if r.facts.has(binds) && !learnedMeanwhile(p, a, r, now) {
 		Bind(p, a.Key, a.Node, now)
 	}
 }
@@ -66,5 +66,5 @@ func learnedMeanwhile(p *core.PoolView, a *core.Attempt, r *Request, now mono.Ti
 	}
 	// The request may have avoided the node after a refused connection. Once package control has taken Live.DialError,
 	// the backoff is the only trace of that refusal.
-	return !s.node(known.Node).InBackoff(now) || r.onlySilence || r.own == hasNoNode
+	return !s.node(known.Node).InBackoff(now) || r.facts.has(onlySilence) || r.own == hasNoNode
 }
