@@ -43,16 +43,16 @@ func TestEventsOfTheStartChangesAndFailedHandshakesHaveTheirKinds(t *testing.T) 
 	})
 }
 
-func TestViewShowsPinsWithoutTheirKeys(t *testing.T) {
+func TestViewShowsPinsWithoutTheirSecretKeys(t *testing.T) {
 	t.Parallel()
 	node, _ := echo(t, "a")
-	lb, operator, _ := startViewed(t, "{ nodes: [ a="+node+" ] }")
+	lb, operator, _ := startViewed(t, "{ nodes: [ a="+node+" ] }", `routes: [ { key: "cookie:sid" } ]`)
 	lb.change(core.SetPin{Pool: "fn", Pin: core.PinIntent{Key: "s3cret", Nodes: []core.NodeID{"a"}}})
 	lb.change(core.RemovePin{Pool: "fn", Key: "s3cret"})
 	v := awaitView(lb, operator, "the view shows the removal of the pin", func(v *api.View) bool {
 		return strings.Contains(fmt.Sprint(v.Events), "unpin")
 	})
-	if text := fmt.Sprint(v.Events); strings.Contains(text, "s3cret") {
+	if text := fmt.Sprint(v.Events, v.Pins); strings.Contains(text, "s3cret") {
 		t.Errorf("the view's events reveal the key: %s", text)
 	}
 }

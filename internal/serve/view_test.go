@@ -30,9 +30,9 @@ func shortSocketPath(t testing.TB) string {
 }
 
 // startViewed starts a balancer with one pool, whose keys are paths, and returns a client of its admin socket.
-func startViewed(t testing.TB, pool string) (lb *testBalancer, operator *apiclient.Client, socket string) {
+func startViewed(t testing.TB, pool string, more ...string) (lb *testBalancer, operator *apiclient.Client, socket string) {
 	socket = shortSocketPath(t)
-	lb = start(t, fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: %s }\nadmin: { listen: off, socket: %s }\n", pool, socket), testOptions{})
+	lb = start(t, fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\" } }\npools: { fn: %s }\nadmin: { listen: off, socket: %s }\n", pool, socket)+strings.Join(more, "\n")+"\n", testOptions{})
 	operator, err := apiclient.New(apiclient.Options{Sockets: []string{socket}})
 	if err != nil {
 		t.Fatal(err)

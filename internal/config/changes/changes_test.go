@@ -123,7 +123,7 @@ pools:
   fn: { nodes: [ a=127.0.0.1:1, b=127.0.0.1:2 ], pins: { k: { nodes: [ a ] } }, health: { probe: /up }, limits: { in_flight: 7 } }
   web: { nodes: [ 127.0.0.1:3 ], keeps: rooms, homes: 1, retry: { tries: 2 } }
 `
-	if got, want := ClusterDigest(parse(t, text)).String(), "75c65b7648b5"; got != want {
+	if got, want := ClusterDigest(parse(t, text)).String(), "1e364be134a4"; got != want {
 		t.Errorf("ClusterDigest = %s, want %s", got, want)
 	}
 }

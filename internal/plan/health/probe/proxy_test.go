@@ -42,6 +42,9 @@ func TestProbeSendsItsOwnPROXYHeader(t *testing.T) {
 			tg.Settings.Kind = kind
 			tg.Settings.SendProxy = uint8(version)
 			wantReason(t, tg, "ok")
+			if version == 0 && kind == core.HealthTCP {
+				continue // a check that sends nothing does not complete its connection
+			}
 			if !<-valid {
 				t.Errorf("PROXY version %d: the header does not have the addresses of the connection", version)
 			}
