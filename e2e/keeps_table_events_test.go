@@ -81,7 +81,7 @@ var nodeAdded = keepsEvent{name: "node added", settings: map[string]string{"": f
 var nodeDrained = keepsEvent{name: "node drained", run: func(s *keepsSite) {
 	s.drain("{}")
 	s.awaitPools(func(p *keepsPool, status core.PoolStatus) string {
-		if got, want := nodeIn(status, leavingNode).Sessions, p.countOn(leavingNode); p.keeps == "sessions" && got != want {
+		if got, want := int(nodeIn(status, leavingNode).Sessions), p.countOn(leavingNode); p.keeps == "sessions" && got != want {
 			return fmt.Sprintf("the drain waits for %d sessions, want %d", got, want)
 		}
 		return ""

@@ -78,7 +78,7 @@ routes: [ %s ]`
 	ms[2].must(t, "nodes", "drain", "n1")
 	for _, m := range ms {
 		waittest.Until(t, func() string {
-			if n := m.nodeStatus(t, "n1"); n.AdminState != core.AdminDraining.String() || n.Sessions < vs.countOn("n1") {
+			if n := m.nodeStatus(t, "n1"); n.AdminState != core.AdminDraining.String() || int(n.Sessions) < vs.countOn("n1") {
 				return fmt.Sprintf("%s: n1 is %s with %d sessions, want draining with at least %d", m.name, n.AdminState, n.Sessions, vs.countOn("n1"))
 			}
 			return ""

@@ -17,7 +17,7 @@ func TestDrainWaitsForSessions(t *testing.T) {
 	var looks atomic.Int64
 	rec["GET /pools/fn/nodes/a"] = func() any {
 		n := healthy().Pools[0].Nodes[0]
-		return core.NodeStatus{ID: n.ID, AdminState: "draining", Sessions: int(max(3-looks.Add(1), 0))}
+		return core.NodeStatus{ID: n.ID, AdminState: "draining", Sessions: int32(max(3-looks.Add(1), 0))}
 	}
 	got := call(t.Context(), withSocket(rec.serve(t), "nodes", "drain", "a", "--wait")...)
 	if got.code != exitOK || !strings.HasPrefix(got.err, "waiting for 2 sessions\nwaiting for 1 session\na is drained, after ") {

@@ -147,7 +147,7 @@ func (s *scene) figures(p *core.PoolStatus) ([]api.ViewNode, api.Totals) {
 
 func viewNode(p *core.PoolStatus, n *core.NodeStatus) api.ViewNode {
 	v := api.ViewNode{ID: n.ID, Address: n.Address, Label: n.Label, Zone: n.Zone, Weight: n.Weight, State: problems.ShownState(p, n), Since: n.Since, Reason: problems.PlainReason(n.Reason),
-		Sessions: n.Sessions, Figures: api.Figures{InFlight: n.InFlight, Connections: n.Connections}}
+		Sessions: int(n.Sessions), Figures: api.Figures{InFlight: n.InFlight, Connections: n.Connections}}
 	if v.State == api.StateSuspect {
 		v.Reason = n.Suspicion
 		v.Since = time.Time{} // n.Since dates the health, which has not changed

@@ -127,7 +127,7 @@ func (m Memory) Describe(p *core.PoolStatus, now mono.Time, offset mono.Offset) 
 			if sessions == nil {
 				sessions = m.table.Count(m.life.Active, now)
 			}
-			n.Sessions = sessions[tagOf(n.ID)]
+			n.Sessions = int32(sessions[tagOf(n.ID)])
 		}
 	}
 }

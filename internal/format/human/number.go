@@ -11,7 +11,7 @@ import (
 )
 
 // Integer is the set of integer types that Thousands, Count and Plural accept.
-type Integer interface{ int | int64 | uint64 }
+type Integer interface{ int | int32 | int64 | uint64 }
 
 // Thousands formats n with commas between groups of three digits: "1,234,567".
 func Thousands[N Integer](n N) string {
