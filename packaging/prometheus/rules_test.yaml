@@ -118,7 +118,7 @@ tests:
           - exp_labels: { severity: critical, pool: a }
             exp_annotations:
               summary: "Over 5% of the requests of pool a fail"
-              description: "Run 'roost top'. If one node has the errors, drain it. roost_refusals_total shows the reasons for errors that Roost generates."
+              description: "Run 'roost top'. If one node has the errors, drain it, unless its pool keeps data. roost_refusals_total shows the reasons for errors that Roost generates."
 
   - name: the visitors of a pool get the errors of their login service
     interval: 1m
@@ -134,7 +134,7 @@ tests:
           - exp_labels: { severity: critical, pool: app }
             exp_annotations:
               summary: "Over 5% of the requests of pool app fail"
-              description: "Run 'roost top'. If one node has the errors, drain it. roost_refusals_total shows the reasons for errors that Roost generates."
+              description: "Run 'roost top'. If one node has the errors, drain it, unless its pool keeps data. roost_refusals_total shows the reasons for errors that Roost generates."
 
   - name: a certificate has 14 days and 2 hours at first
     interval: 1m
