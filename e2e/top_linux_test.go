@@ -48,7 +48,7 @@ func TestTopConfirmsChangesAndSurvivesAnUpgrade(t *testing.T) {
 	b.must(t, "keys", "pin", "/other", "n2")
 	term.press(t, "y", "(?s)changed meanwhile.*y  drain it")
 	drains(false)
-	term.press(t, "y", "(?s)>n2 +draining.*u undoes that")
+	term.press(t, "y", "(?s)>n2 +drained.*u undoes that")
 	drains(true)
 
 	term.press(t, "/\x1b[200~/a key\r\x1b[201~\r", "(?s)Key /a key .*1 home")
