@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -23,12 +24,12 @@ routes:
 pools:
   plain:
     nodes: [ n1=%[2]s, n2=%[3]s ]
-    health: { interval: 60s, slow_start: 0s }
+    health: { interval: 60s, eject: 1s, slow_start: 0s }
   multiplexed:
     keeps: cache
     protocol: h2c
     nodes: [ n1=%[2]s, n2=%[3]s ]
-    health: { interval: 60s, slow_start: 0s }
+    health: { interval: 60s, eject: 1s, slow_start: 0s }
 gossip: off
 store: memory
 admin: { listen: off }
@@ -63,9 +64,13 @@ func retryAfterSilentCut(t testing.TB) {
 	h := s.hosts["lb1"]
 	state := shortDir(t)
 	file := filepath.Join(state, "roost.yaml")
-	if err := os.WriteFile(file, []byte(fmt.Sprintf(silenceConfig, h.ip, addrs[0], addrs[1])), 0o600); err != nil {
-		t.Fatal(err)
+	config := fmt.Sprintf(silenceConfig, h.ip, addrs[0], addrs[1])
+	writeConfig := func() {
+		if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
+			t.Fatal(err)
+		}
 	}
+	writeConfig()
 	cmd := h.command(roostBinary(t), "serve", "-c", file)
 	cmd.Env = append(os.Environ(), "STATE_DIRECTORY="+state)
 	lb := &balancer{child: start(t, cmd), addr: h.ip + ":8080", state: state}
@@ -116,6 +121,10 @@ func retryAfterSilentCut(t testing.TB) {
 		if n := posts.Load() - was; n != 1 {
 			t.Errorf("the nodes received POST %s %d times, want 1", path, n)
 		}
+		// A request that fails just as the network heals may eject n1 again. Give this pool frequent checks, which let it return.
+		config = strings.Replace(config, "interval: 60s", "interval: 200ms", 1)
+		writeConfig()
+		lb.must(t, "reload")
 		waittest.Within(t, promptly, func() string {
 			if c := ask(path, nil); c.node != "n1" {
 				return "after healing, want a response from n1, got: " + c.String()

@@ -127,5 +127,8 @@ func checkFailedOverSession(t *testing.T, c *chromium) {
 	if !s.visit(t, user) {
 		t.Fatal("the pinned session is not served by a")
 	}
+	// The view samples a key at a node only every few seconds, and a has served this one just before its failure.
+	visits := startLoad(t, 10, func(context.Context, *call) { do(s.client, http.MethodGet, s.url("/?user="+user), nil) })
 	s.awaitText("#headline", "^A pin was set")
+	visits.finish(t)
 }
