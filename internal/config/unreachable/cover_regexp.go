@@ -33,3 +33,11 @@ func enclosing(p *core.Pattern) []core.Segment {
 	}
 	return p.Segments
 }
+
+// outline is like enclosing, but says more about an expression. Its literals may differ in letter case, so it only serves as an index.
+func outline(p *core.Pattern) []core.Segment {
+	if p.Regexp != nil {
+		return p.Regexp.Outline
+	}
+	return p.Segments
+}

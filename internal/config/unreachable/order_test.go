@@ -76,6 +76,32 @@ func TestOrderAgreesWithComparingAllRoutes(t *testing.T) {
 	}
 }
 
+func TestRivalsIncludeEveryPatternThatTakesPathsFromARestriction(t *testing.T) {
+	for seed := range uint64(40) {
+		random := rand.New(rand.NewPCG(seed, 3))
+		var rivals Rivals
+		var earlier []*core.Route
+		for i := range 40 {
+			rt := routeFor(t, oneOf(random, randomPattern, randomRegexp)(random))
+			p := &rt.Match.Paths[0]
+			found := map[int]bool{}
+			for rival := range rivals.Of(&rt.Match, p, "") {
+				found[rival.Route] = true
+			}
+			for j, other := range earlier {
+				q := &other.Match.Paths[0]
+				// Relate may take an expression that is narrower than a pattern for one that crosses it.
+				crosses := Relate(q, p) == Crossing && (q.Regexp == nil || p.Regexp != nil)
+				if !found[j] && (crosses || Relate(q, p) == Wider) {
+					t.Fatalf("seed %d: %s is missing among the rivals of %s", seed, q.Text, p.Text)
+				}
+			}
+			rivals.Add(i, rt)
+			earlier = append(earlier, rt)
+		}
+	}
+}
+
 func TestOrderComparesARouteWithFewOthers(t *testing.T) {
 	paths := func(format string) func(int) core.Match {
 		return func(i int) core.Match {
@@ -89,6 +115,9 @@ func TestOrderComparesARouteWithFewOthers(t *testing.T) {
 		"capture":    paths("/{lang}/pN"),
 		"choice":     paths("/(en|de)/(all|pN)/*"),
 		"list":       paths("/common /aN /b/N"),
+		"expression": paths(`~^/api/v\d+/sN/`),
+		"any case":   paths(`~(?i)^/sN(/|$)`),
+		"suffix":     paths(`~\.(eN|fN)$`),
 		"header":     func(i int) core.Match { return core.Match{Fields: valueOf("f", i)} },
 		"query name": func(i int) core.Match { return core.Match{Query: valueOf(fmt.Sprint(i), 1)} },
 		"method":     func(i int) core.Match { return core.Match{Methods: []string{"GET", fmt.Sprint("M", i)}} },
@@ -146,7 +175,7 @@ func TestOrderStopsAtTheFirstDuplicateOfEachKind(t *testing.T) {
 func randomRoute(t *testing.T, random *rand.Rand) *core.Route {
 	var texts []string
 	for range oneOf(random, 0, 1, 1, 1, 1, 1, 1, 1, 2, 6) {
-		texts = append(texts, randomPattern(random))
+		texts = append(texts, oneOf(random, randomPattern, randomPattern, randomPattern, randomRegexp)(random))
 	}
 	rt := routeFor(t, texts...)
 	rt.Match.Clients = networksOf(oneOf(random, "", "", "", "", "10.0.0.0/8", "10.0.0.0/24 192.0.2.7/32", "192.0.2.0/24 ::/0", "0.0.0.0/0"))
@@ -168,6 +197,14 @@ func randomPattern(random *rand.Rand) string {
 	return text + oneOf(random, "", "", "", "/", "/*", "/{rest...}")
 }
 
+func randomRegexp(random *rand.Rand) string {
+	text := "~" + oneOf(random, "^/", "^/", "(?i)^/", "/", "")
+	for range 1 + random.IntN(3) {
+		text += oneOf(random, "a", "a/", "b/", "A/", "[^/]+/", "[ab]", ".*")
+	}
+	return text + oneOf(random, "", "", "$", "(/|$)")
+}
+
 func oneOf[T any](random *rand.Rand, choices ...T) T { return choices[random.IntN(len(choices))] }
 
 // routeFor returns a route that is named after its patterns.
@@ -175,7 +212,11 @@ func routeFor(t testing.TB, patterns ...string) *core.Route {
 	t.Helper()
 	rt := &core.Route{Name: strings.Join(patterns, " ")}
 	for _, p := range patterns {
-		if err := route.AddPattern(&rt.Match, p); err != nil {
+		add := route.AddPattern
+		if strings.HasPrefix(p, "~") {
+			add = route.AddRegexp
+		}
+		if err := add(&rt.Match, strings.TrimPrefix(p, "~")); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -24,11 +24,11 @@ type Rivals struct {
 }
 
 type pathTrie struct {
-	ending   []Rival // patterns that end here
-	open     []Rival // patterns that match anything from here on
-	literals map[string]*pathTrie
-	variable *pathTrie   // after a capture or a choice
-	children []*pathTrie // all of them, in the order of their routes
+	ending   []Rival              // patterns that end here
+	open     []Rival              // patterns that match anything from here on
+	literals map[string]*pathTrie // in lower case
+	variable *pathTrie            // after a capture or a choice
+	children []*pathTrie          // all of them, in the order of their routes
 }
 
 // Patterns returns the patterns of m. For a match of any path, it returns /*.
@@ -69,7 +69,7 @@ func (x *Rivals) Add(number int, rt *core.Route) {
 }
 
 func (t *pathTrie) add(r Rival) {
-	for _, seg := range enclosing(r.Pattern) {
+	for _, seg := range outline(r.Pattern) {
 		if seg.Rest {
 			t.open = append(t.open, r)
 			return
@@ -81,9 +81,10 @@ func (t *pathTrie) add(r Rival) {
 
 func (t *pathTrie) child(seg *core.Segment) *pathTrie {
 	isVariable := seg.Choice || seg.Capture >= 0
+	name := strings.ToLower(seg.Literal)
 	child := t.variable
 	if !isVariable {
-		child = t.literals[seg.Literal]
+		child = t.literals[name]
 	}
 	if child != nil {
 		return child
@@ -94,9 +95,9 @@ func (t *pathTrie) child(seg *core.Segment) *pathTrie {
 	case isVariable:
 		t.variable = child
 	case t.literals == nil:
-		t.literals = map[string]*pathTrie{seg.Literal: child}
+		t.literals = map[string]*pathTrie{name: child}
 	default:
-		t.literals[seg.Literal] = child
+		t.literals[name] = child
 	}
 	return child
 }
@@ -116,7 +117,7 @@ func (x *Rivals) Of(m *core.Match, p *core.Pattern, pool core.PoolID) iter.Seq[R
 	}
 	pattern := p.Covered()
 	if p.Regexp != nil {
-		pattern = p.Regexp.Prefix
+		pattern = p.Regexp.Outline
 	}
 	return func(yield func(Rival) bool) {
 		seen := map[*pathTrie]bool{}
@@ -145,7 +146,7 @@ func (t *pathTrie) walk(rest []core.Segment, mayLeave bool, yield func(Rival) bo
 	}
 	next := t.children
 	if seg := &rest[0]; !isOpen && !seg.Choice && seg.Capture < 0 {
-		next = []*pathTrie{t.literals[seg.Literal], t.variable}
+		next = []*pathTrie{t.literals[strings.ToLower(seg.Literal)], t.variable}
 	}
 	if !isOpen {
 		rest = rest[1:]

@@ -13,7 +13,7 @@ import (
 )
 
 // maxConsumers limits the characters and classes of an expression, after its repetitions are expanded.
-const maxConsumers = len(core.StateSet{})*64 - firstConsumer
+const maxConsumers = core.MaxStates - firstConsumer
 
 // AddRegexp compiles a regular expression (RE2 syntax) and adds it to the paths of m. Errors are of type
 // *SyntaxError.
@@ -32,7 +32,7 @@ func AddRegexp(m *core.Match, text string) error {
 		return errorAt(0, "a regular expression for a path has at most %d characters and classes, and x{9} counts as 9; write a list of shorter ones, or + for a count", maxConsumers)
 	}
 	re := b.build(text)
-	if statesAfter(re, "/") == (core.StateSet{}) {
+	if isEmpty(statesAfter(re, "/")) {
 		return errorAt(0, "this regular expression matches no path, because a path begins with a slash; begin it with ^/")
 	}
 	m.Paths = append(m.Paths, core.Pattern{Segments: []core.Segment{{Rest: true, Capture: -1}}, Text: "~ " + text, Regexp: re})
@@ -112,8 +112,11 @@ func (b *automatonBuilder) build(text string) *core.PathRegexp {
 	}
 	b.fillClasses(re)
 	re.FinalSlashes = b.finalSlashes(re)
+	re.Opening = findOpening(re)
+	re.Last = findLast(re)
 	re.MatchesAll = MatchesAllAfter(re, "/")
 	re.Prefix = b.prefix(re)
+	re.Outline = b.outline(re)
 	return re
 }
 
@@ -209,7 +212,7 @@ func (b *automatonBuilder) prefix(re *core.PathRegexp) (pattern []core.Segment) 
 		}
 	}
 	var text []byte
-	for s := re.Start; re.Restart == (core.StateSet{}) && len(text) < maxConsumers; {
+	for s := re.Start; isEmpty(re.Restart) && len(text) < maxConsumers; {
 		state := onlyState(s)
 		c, isLiteral := literals[state]
 		if !isLiteral {
@@ -225,14 +228,52 @@ func (b *automatonBuilder) prefix(re *core.PathRegexp) (pattern []core.Segment) 
 	return append(pattern, core.Segment{Rest: true, Capture: -1})
 }
 
+// maxOutline limits the segments of an outline, because an expression such as ^(/a)+ has no last one.
+const maxOutline = 16
+
+// outline returns the value for re.Outline.
+func (b *automatonBuilder) outline(re *core.PathRegexp) (pattern []core.Segment) {
+	letters := map[int]byte{} // of the states that consume only one, in any case
+	for pc, state := range b.states {
+		if runes := b.program.Inst[pc].Rune; len(runes) == 1 {
+			letters[state] = lower(byte(runes[0]))
+		}
+	}
+	inSegment := segmentConsumers(re)
+	// endsSegment reports whether the states take only a slash, or the end of the path.
+	endsSegment := func(s core.StateSet) bool { return !hasMatched(s) && isEmpty(common(s, inSegment)) }
+	for states := re.Start; isEmpty(re.Restart) && !accepts(states) && len(pattern) < maxOutline; {
+		start := advanceByte(re, states, '/')
+		var name []byte
+		for states = start; !endsSegment(states) && len(name) < maxConsumers; {
+			state := onlyState(states)
+			if letters[state] == 0 {
+				break
+			}
+			name = append(name, letters[state])
+			states = re.Follow[state]
+		}
+		segment := core.Segment{Literal: string(name), Capture: -1}
+		if !endsSegment(states) {
+			states = repeat(re, start, inSegment)
+			segment = core.Segment{}
+		}
+		if hasMatched(states) || isEmpty(states) {
+			break
+		}
+		pattern = append(pattern, segment)
+	}
+	return append(pattern, core.Segment{Rest: true, Capture: -1})
+}
+
 // onlyState returns the member of a set that has exactly one, and otherwise -1.
 func onlyState(s core.StateSet) int {
 	state := -1
 	count := 0
-	for i, word := range s {
-		if word != 0 {
-			state = i*64 + bits.TrailingZeros64(word)
-			count += bits.OnesCount64(word)
+	for i, word := range wordsOf(&s) {
+		if *word != 0 {
+			state = i*64 + bits.TrailingZeros64(*word)
+			count += bits.OnesCount64(*word)
 		}
 	}
 	if count != 1 {

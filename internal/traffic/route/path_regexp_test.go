@@ -35,7 +35,7 @@ func expectRoute(t *testing.T, lv *core.ListenerView, paths, want string) {
 }
 
 func TestPathRegexpAgreesWithPackageRegexp(t *testing.T) {
-	parts := strings.Fields(`/ / a b A \. . .* [^/]+ [a-b]? (a|b/) (/|$) (^|/) ^ $ (?i) a{2,3} (a*)* \d`)
+	parts := strings.Fields(`/ / a b A \. . .* [^/]+ [a-b]? (a|b/) (/|$) (^|/) ^ ^/ ^/a $ (?i) a{2,3} (a*)* \d`)
 	rapid.Check(t, func(t *rapid.T) {
 		text := strings.Join(rapid.SliceOfN(rapid.SampledFrom(parts), 1, 6).Draw(t, "parts"), "")
 		var m core.Match
@@ -49,8 +49,21 @@ func TestPathRegexpAgreesWithPackageRegexp(t *testing.T) {
 			if want && (!Resembles(&m, path) || !matchesPath(m.Paths[0].Regexp.Prefix, path, nil)) {
 				t.Fatalf("%s matches %s, which does not resemble it or lacks its prefix", text, path)
 			}
+			if want && !fitsOutline(m.Paths[0].Regexp.Outline, path) {
+				t.Fatalf("%s matches %s, which does not fit its outline %v", text, path, m.Paths[0].Regexp.Outline)
+			}
 		}
 	})
+}
+
+func fitsOutline(outline []core.Segment, path string) bool {
+	names := strings.Split(strings.ToLower(path), "/")[1:]
+	for i, seg := range outline[:len(outline)-1] {
+		if i >= len(names) || (seg.Capture < 0 && seg.Literal != names[i]) {
+			return false
+		}
+	}
+	return true
 }
 
 func TestPathRegexpMatchesTheNormalizedPath(t *testing.T) {
