@@ -26,8 +26,8 @@ import (
 type connector struct {
 	prober   *Prober
 	owner    *sync.WaitGroup
-	requests chan plainProbe // has room for all probes
-	pending  chan struct{}   // signals new requests while the goroutine does not poll
+	requests chan *schedule // has room for all probes
+	pending  chan struct{}  // signals new requests while the goroutine does not poll
 
 	polling atomic.Bool // the goroutine needs a write to event
 	mu      sync.Mutex  // keeps event open during a write
@@ -46,7 +46,6 @@ type connector struct {
 // plainProbe is one probe of the connector.
 type plainProbe struct {
 	schedule *schedule
-	addr     netip.AddrPort
 	socket   int
 	deadline mono.Time
 	request  *http.Request // nil until it has been sent
@@ -67,7 +66,7 @@ const (
 
 // startConnector returns a connector whose goroutine runs until ctx is done.
 func startConnector(ctx context.Context, p *Prober, owner *sync.WaitGroup) *connector {
-	c := &connector{prober: p, owner: owner, requests: make(chan plainProbe, maxProbes), pending: make(chan struct{}, 1), event: -1}
+	c := &connector{prober: p, owner: owner, requests: make(chan *schedule, p.answering.width+p.hanging.width), pending: make(chan struct{}, 1), event: -1}
 	owner.Go(func() { c.run(ctx) })
 	owner.Go(func() {
 		<-ctx.Done()
@@ -76,26 +75,28 @@ func startConnector(ctx context.Context, p *Prober, owner *sync.WaitGroup) *conn
 	return c
 }
 
-// plainAddress returns the address of a target whose probes are plain.
-func plainAddress(t *core.Target) (_ netip.AddrPort, ok bool) {
+// plainAddress returns the address of a target whose probes are plain, and otherwise the zero value.
+func plainAddress(t *core.Target) netip.AddrPort {
 	s := &t.Settings
 	isPlainHTTP := s.Kind == core.HealthHTTP && s.Protocol != core.ProtocolH2C && !usesGRPC(t) && len(s.Path)+len(s.Host) <= maxPlainRequest
 	if (s.Kind != core.HealthTCP && !isPlainHTTP) || s.TLS != nil || s.SendProxy != 0 || len(t.OtherAddrs) > 0 {
-		return netip.AddrPort{}, false
+		return netip.AddrPort{}
 	}
 	addr, err := netip.ParseAddrPort(t.Addr)
 	ip := addr.Addr().Unmap()
 	isSpecial := ip.Zone() != "" || ip.IsUnspecified() || core.Forbidden(ip)
-	return netip.AddrPortFrom(ip, addr.Port()), err == nil && !isSpecial
+	if err != nil || isSpecial {
+		return netip.AddrPort{}
+	}
+	return netip.AddrPortFrom(ip, addr.Port())
 }
 
 // add queues the probe of s, and reports false if the connector cannot run it. The probe begins with the next flush.
 func (c *connector) add(s *schedule) bool {
-	addr, ok := plainAddress(&s.target)
-	if !ok || !c.open() {
+	if !s.plainAddr.IsValid() || !c.open() {
 		return false
 	}
-	c.requests <- plainProbe{schedule: s, addr: addr}
+	c.requests <- s
 	return true
 }
 
@@ -148,7 +149,7 @@ func (c *connector) run(ctx context.Context) {
 			<-c.pending
 		}
 		for range len(c.requests) {
-			c.begin(ctx, <-c.requests)
+			c.begin(ctx, plainProbe{schedule: <-c.requests})
 		}
 		if len(c.active) > 0 {
 			c.await(ctx)
@@ -165,7 +166,7 @@ func (c *connector) begin(ctx context.Context, k plainProbe) {
 	t := &k.schedule.target
 	k.deadline = mono.Now().Add(t.Settings.Timeout)
 	var err error
-	if k.socket, err = connectTo(k.addr, isBare(t)); err != nil {
+	if k.socket, err = connectTo(k.schedule.plainAddr, isBare(t)); err != nil {
 		k.err = connectionError{explain(ctx, t, connectStep, err)}
 		c.ended = append(c.ended, k)
 		return
@@ -243,7 +244,7 @@ func (c *connector) poll(now mono.Time) error {
 // connected continues a probe whose connect has ended.
 func (c *connector) connected(ctx context.Context, k *plainProbe, events int16) progress {
 	t := &k.schedule.target
-	err := connectError(k.socket, k.addr, events)
+	err := connectError(k.socket, k.schedule.plainAddr, events)
 	switch {
 	case err != nil && !wasAccepted(err):
 		k.err = connectionError{explain(ctx, t, connectStep, err)}

@@ -245,9 +245,9 @@ func TestConnectorLeavesOtherProbesToGoroutines(t *testing.T) {
 		"a long path":          func(t *core.Target) { t.Settings.Path += strings.Repeat("x", maxPlainRequest) },
 	} {
 		target := plainTarget("n", "192.0.2.1:80", core.HealthHTTP, time.Second)
-		_, before := plainAddress(&target)
+		before := plainAddress(&target).IsValid()
 		change(&target)
-		if _, after := plainAddress(&target); !before || after {
+		if after := plainAddress(&target).IsValid(); !before || after {
 			t.Errorf("the probe is plain: %t, and with %s: %t; want true and false", before, name, after)
 		}
 	}

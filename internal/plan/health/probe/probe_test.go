@@ -235,17 +235,35 @@ func TestSlowProbesOfANodeNeverOverlap(t *testing.T) {
 func TestConcurrentProbesAreLimitedWithoutStarvation(t *testing.T) {
 	withProber(t, func(t *testing.T, w *world, p *Prober) {
 		var targets []core.Target
-		for i := range 3 * maxProbes {
+		for i := range 3 * minWidth {
 			targets = append(targets, target(i, time.Second, time.Second))
 			w.hang[targets[i].Addr] = true
 		}
 		p.Set(targets)
 		pass(4500 * time.Millisecond)
-		if w.most != maxProbes {
-			t.Errorf("%d probes at once, want %d", w.most, maxProbes)
+		if w.most != 2*minWidth {
+			t.Errorf("%d probes at once, want %d: two full lanes", w.most, 2*minWidth)
 		}
 		if n := len(w.started); n != len(targets) {
 			t.Errorf("%d targets were probed, want all %d", n, len(targets))
+		}
+	})
+}
+
+func TestHangingNodesDoNotDelayTheProbesOfOthers(t *testing.T) {
+	withProber(t, func(t *testing.T, w *world, p *Prober) {
+		targets := []core.Target{target(0, 2*time.Second, time.Second)}
+		for i := range 8 * minWidth {
+			targets = append(targets, target(1+i, 2*time.Second, time.Second))
+			w.hang[targets[1+i].Addr] = true
+		}
+		p.Set(targets)
+		pass(9 * time.Second) // each has timed out once
+		start := time.Now()
+		pass(20 * time.Second)
+		at := slices.DeleteFunc(w.probes("n0:80", start), func(d time.Duration) bool { return d < 0 })
+		if len(at) < 8 {
+			t.Errorf("the node that answers had probes at %v, want one about every 2 s", at)
 		}
 	})
 }
