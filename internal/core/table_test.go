@@ -283,12 +283,12 @@ func TestEpochsAreOrderedByEraTermSequenceAndLeader(t *testing.T) {
 
 func TestSetRowsKeepsEachSlotsRow(t *testing.T) {
 	rnd := rand.New(rand.NewPCG(1, 6))
-	for _, n := range []int{1, 2, 3, 4, 5, 16, 17, 256} {
+	for _, n := range []int{1, 2, 3, 4, 5, 16, 17, 256, 720, 5040, 1 << 16} {
 		tb := &core.Table{SlotBits: core.MinSlotBits}
 		rows := make([]core.Row, n)
-		index := make([]uint8, tb.Slots())
+		index := make([]uint16, tb.Slots())
 		for slot := range index {
-			index[slot] = uint8(rnd.IntN(n))
+			index[slot] = uint16(rnd.IntN(n))
 		}
 		tb.SetRows(rows, index)
 		for slot, i := range index {

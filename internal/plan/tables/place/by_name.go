@@ -18,12 +18,17 @@ import (
 // the share of one of 100 nodes has a standard deviation of 4 %.
 const byNameSlotBits = 16
 
+// isRanked reports whether each row of t is known to be the ranking of its slot, so that its roster determines all rows.
+func isRanked(t *core.Table) bool {
+	return t.PlacesByName() && !t.IsFrozen() && (!t.Sharded || len(t.Shards()) == countNodes(t))
+}
+
 // rankByName sets each row to the ranking of its slot. changed lists the nodes whose weight has changed since prev.
 // prev may be nil: reusing its rows saves time, but does not affect the result.
 func (d *draft) rankByName(prev *core.Table, changed []core.NodeRef) {
-	canReuseRows := prev != nil && prev.Hash == core.ByNameHash() && prev.SlotBits == d.bits
+	canReuseRows := prev != nil && prev.Hash == core.ByNameHash() && isRanked(prev) && prev.SlotBits == d.bits
 	if !canReuseRows || len(changed) > len(d.nodes)/4 {
-		d.rank(0, d.rows)
+		d.rankRows()
 		return
 	}
 	for slot := range d.rows {

@@ -71,35 +71,48 @@ func (ws *Workspace) encodeRows(t *core.Table) (refs, guesses []byte) {
 		ws.deflate, _ = flate.NewWriter(nil, level) // fails only for an invalid level
 	}
 	ws.deflate.Reset(&out)
-	g := newGuesser(t, ws.Ranks)
 	var packed bitWriter
-	places := make([]byte, core.PageSlots*g.rowLen)
+	places := make([]byte, core.PageSlots*min(countNodes(t), core.RowLen))
+	var g *guesser
+	if !isPredictable(t) || !isRanked(t) { // otherwise all places are 0
+		g = newGuesser(t, ws.Ranks)
+	}
 	for first := uint32(0); int(first) < t.Slots(); first += core.PageSlots {
-		g.rankPage(first)
-		clear(places)
-		for s := range core.PageSlots {
-			slot := first + uint32(s)
-			row := t.Row(slot)
-			if g.ranking != nil && *row == g.ranked[s] {
-				continue // the usual case: each entry is the first remaining prediction
-			}
-			list := g.row(slot, t.Row(splitFrom(slot)))
-			for i, ref := range row[:g.rowLen] {
-				at := slices.Index(list, ref)
-				if at < 0 {
-					places[s*g.rowLen+i] = explicit
-					packed.put(min(uint64(ref), uint64(len(t.Roster))), g.refBits)
-					continue
-				}
-				places[s*g.rowLen+i] = byte(at)
-				list = slices.Delete(list, at, at+1)
-			}
+		if g != nil {
+			g.placePage(t, first, places, &packed)
 		}
 		ws.deflate.Write(places) // writes to a bytes.Buffer cannot fail
 	}
 	ws.deflate.Close()
 	return packed.bytes(), out.Bytes()
 }
+
+// placePage sets the places of the entries in the page that begins at slot first, and adds the unpredicted ones to packed.
+func (g *guesser) placePage(t *core.Table, first uint32, places []byte, packed *bitWriter) {
+	g.rankPage(first)
+	clear(places)
+	for s := range core.PageSlots {
+		slot := first + uint32(s)
+		row := t.Row(slot)
+		if g.ranking != nil && *row == g.ranked[s] {
+			continue // the usual case: each entry is the first remaining prediction
+		}
+		list := g.row(slot, t.Row(splitFrom(slot)))
+		for i, ref := range row[:g.rowLen] {
+			at := slices.Index(list, ref)
+			if at < 0 {
+				places[s*g.rowLen+i] = explicit
+				packed.put(min(uint64(ref), uint64(len(t.Roster))), g.refBits)
+				continue
+			}
+			places[s*g.rowLen+i] = byte(at)
+			list = slices.Delete(list, at, at+1)
+		}
+	}
+}
+
+// isPredictable reports whether the rows of t are predicted by ranking.
+func isPredictable(t *core.Table) bool { return uint64(countNodes(t))<<t.SlotBits <= maxRanked }
 
 // guesser predicts a slot's row from the data that precedes the row in an encoded table.
 type guesser struct {
@@ -114,7 +127,7 @@ type guesser struct {
 func newGuesser(t *core.Table, cache *Ranks) *guesser {
 	k := newRanking(t)
 	g := &guesser{rowLen: min(len(k.nodes), core.RowLen), refBits: bits.Len(uint(len(t.Roster)))}
-	if uint64(len(k.nodes))<<t.SlotBits <= maxRanked {
+	if isPredictable(t) {
 		g.ranking = &k
 		if cache != nil && len(k.nodes) >= minCached {
 			g.cached = cache.update(t, &k)
@@ -188,8 +201,12 @@ func (ws *Workspace) decode(body []byte) (*core.Table, error) {
 	d.checkNames(t.Roster)
 	exceptions := d.exceptions(len(t.Roster))
 	refs := d.take(d.num())
-	if d.err == nil {
-		d.err = ws.decodeRows(t, refs, d.b, len(exceptions) == 0 && hasFewNodes(t))
+	switch asPacked := len(exceptions) == 0 && hasFewNodes(t); {
+	case d.err != nil:
+	case asPacked && len(refs) == 0 && isPredictable(t) && ws.inflatesToZeros(d.b, countNodes(t)*t.Slots()):
+		ws.packRanked(t, new(newRanking(t)))
+	default:
+		d.err = ws.decodeRows(t, refs, d.b, asPacked)
 	}
 	if d.err != nil {
 		return nil, d.err
@@ -199,14 +216,36 @@ func (ws *Workspace) decode(body []byte) (*core.Table, error) {
 	return t, nil
 }
 
-// decodeRows sets the rows of t, in the packed form if asPacked is set, and verifies them.
-func (ws *Workspace) decodeRows(t *core.Table, refs, guesses []byte, asPacked bool) error {
-	rest := bytes.NewReader(guesses)
+// inflatesToZeros reports whether guesses holds exactly n places, which are all 0.
+func (ws *Workspace) inflatesToZeros(guesses []byte, n int) bool {
+	rest := ws.beginInflating(guesses)
+	var places, zeros [4096]byte
+	for {
+		read, err := ws.inflate.Read(places[:])
+		n -= read
+		if n < 0 || !bytes.Equal(places[:read], zeros[:read]) {
+			return false
+		}
+		if err != nil {
+			return n == 0 && err == io.EOF && rest.Len() == 0
+		}
+	}
+}
+
+// beginInflating makes ws.inflate read from deflated, and returns the reader of that input.
+func (ws *Workspace) beginInflating(deflated []byte) *bytes.Reader {
+	rest := bytes.NewReader(deflated)
 	if ws.inflate == nil {
 		ws.inflate = flate.NewReader(rest)
-	} else if err := ws.inflate.(flate.Resetter).Reset(rest, nil); err != nil {
-		return err
+	} else {
+		ws.inflate.(flate.Resetter).Reset(rest, nil) // returns no error
 	}
+	return rest
+}
+
+// decodeRows sets the rows of t, in the packed form if asPacked is set, and verifies them.
+func (ws *Workspace) decodeRows(t *core.Table, refs, guesses []byte, asPacked bool) error {
+	rest := ws.beginInflating(guesses)
 	g := newGuesser(t, ws.Ranks)
 	checker := newRowChecker(t)
 	explicitRefs := bitReader{b: refs}

@@ -28,7 +28,10 @@ func roundTrip(t testing.TB, tb *core.Table) *core.Table {
 
 // compareTables compares two tables in every field.
 func compareTables(a, b *core.Table) error {
-	x, y := *a, *b
+	if (a.Pages == nil) != (b.Pages == nil) {
+		return fmt.Errorf("got %d pages, want %d", len(a.Pages), len(b.Pages))
+	}
+	x, y := *Paged(a), *Paged(b) // the order of packed rows does not matter
 	for i := range min(len(x.Pages), len(y.Pages)) {
 		if !reflect.DeepEqual(x.Pages[i], y.Pages[i]) {
 			return fmt.Errorf("page %d differs", i)

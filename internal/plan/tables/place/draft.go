@@ -14,15 +14,16 @@ import (
 // are inserted by rank.
 type draft struct {
 	ranking
-	rows      []core.Row
-	homes     []core.NodeRef // by slot; NoNode if unassigned
-	slots     []int          // by NodeRef: number of slots with this home
-	fairShare []int          // by NodeRef: share of the slots, rounded down
-	fillLimit []int          // by NodeRef: slot count at which the node gets no more
-	trimLimit []int          // by NodeRef: slot count above which the node loses slots
-	reranked  []bool         // by NodeRef: rebuildRow must rank the node again
-	near      []*[]uint32    // by NodeRef, during fillAll: slots that have or had the node in their row
-	homeless  []uint32       // during fillAll: slots that have or had no home
+	inParallel func(parts int, work func(part int)) // may be nil
+	rows       []core.Row
+	homes      []core.NodeRef // by slot; NoNode if unassigned
+	slots      []int          // by NodeRef: number of slots with this home
+	fairShare  []int          // by NodeRef: share of the slots, rounded down
+	fillLimit  []int          // by NodeRef: slot count at which the node gets no more
+	trimLimit  []int          // by NodeRef: slot count above which the node loses slots
+	reranked   []bool         // by NodeRef: rebuildRow must rank the node again
+	near       []*[]uint32    // by NodeRef, during fillAll: slots that have or had the node in their row
+	homeless   []uint32       // during fillAll: slots that have or had no home
 
 	// handOver sets these fields.
 	settled     []bool // by NodeRef: the node is reserved or has inherited, and takes no further slots
@@ -65,15 +66,16 @@ func (ws *Workspace) newDraft(t *core.Table) *draft {
 		homes[slot] = core.NoNode
 	}
 	return &draft{
-		ranking:   newRanking(t),
-		rows:      ws.rows,
-		homes:     homes,
-		slots:     make([]int, n),
-		fairShare: make([]int, n),
-		fillLimit: make([]int, n),
-		trimLimit: make([]int, n),
-		reranked:  make([]bool, n),
-		settled:   make([]bool, n),
+		ranking:    newRanking(t),
+		inParallel: ws.InParallel,
+		rows:       ws.rows,
+		homes:      homes,
+		slots:      make([]int, n),
+		fairShare:  make([]int, n),
+		fillLimit:  make([]int, n),
+		trimLimit:  make([]int, n),
+		reranked:   make([]bool, n),
+		settled:    make([]bool, n),
 	}
 }
 
@@ -98,11 +100,28 @@ func (d *draft) setLimits(in func(core.NodeRef) bool) {
 	}
 }
 
+// partSize is the product of nodes and slots that takes about 10 ms to rank.
+const partSize = 1 << 23
+
+// rankRows sets each row to the ranking of its slot.
+func (d *draft) rankRows() {
+	parts := len(d.nodes) * len(d.rows) / partSize
+	if parts < 2 || d.inParallel == nil || len(d.nodes) <= core.RowLen {
+		d.rank(0, d.rows)
+		return
+	}
+	size := len(d.rows)/parts + 1
+	d.inParallel(parts, func(part int) {
+		first := min(part*size, len(d.rows))
+		d.rank(uint32(first), d.rows[first:min(first+size, len(d.rows))])
+	})
+}
+
 // buildFirst assigns the homes of a first table. Each slot gets its top-ranked node, except where a
 // node would get too many or too few slots.
 func (d *draft) buildFirst() {
 	d.setLimits(func(core.NodeRef) bool { return true })
-	d.rank(0, d.rows)
+	d.rankRows()
 	for slot := range d.rows {
 		d.setHome(uint32(slot), d.rows[slot][0])
 	}

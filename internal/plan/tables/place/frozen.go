@@ -40,7 +40,7 @@ func (d *draft) keepHomes(prev *core.Table, changed []core.NodeRef) {
 		d.copyRows(prev)
 		return
 	}
-	d.rank(0, d.rows)
+	d.rankRows()
 	for slot := range d.rows {
 		row := &d.rows[slot]
 		home := prev.SlotHome(uint32(slot))

@@ -60,6 +60,41 @@ func TestRankAllMatchesScan(t *testing.T) {
 	}
 }
 
+func TestTablesOfFewNodesArePackedWhateverTheirPlacement(t *testing.T) {
+	for n := 1; n <= maxPacked+1; n++ {
+		for _, hash := range []core.Hash{HashFor("c"), core.ByNameHash(), core.ShardHash()} {
+			in := Input{Pool: "p", Hash: hash, Policy: core.Policy{Homes: 1}, Nodes: nodeRange(0, n)}
+			if hash == core.ShardHash() {
+				in.Shards = []core.NodeID{in.Nodes[0].ID}
+			}
+			table, err := Build(nil, in)
+			if err != nil {
+				t.Fatal(err)
+			}
+			if isPacked := table.Pages == nil; isPacked != (n <= maxPacked) {
+				t.Errorf("a table of %d nodes and %d slots is packed: %t", n, table.Slots(), isPacked)
+			}
+			roundTrip(t, table)
+		}
+	}
+}
+
+func TestRankingInParallelGivesTheSameTable(t *testing.T) {
+	in := Input{Pool: "p", Hash: core.ByNameHash(), Policy: core.Policy{Homes: 1}, Nodes: nodeRange(0, 400)}
+	calls := 0
+	backwards := Workspace{InParallel: func(parts int, work func(int)) {
+		for part := range parts {
+			work(parts - 1 - part)
+			calls++
+		}
+	}}
+	got, err := backwards.Build(nil, in)
+	want, _ := Build(nil, in)
+	if err != nil || got.Digest != want.Digest || calls < 3 {
+		t.Errorf("%d parts give the digest %s and the error %v, want at least 3 parts and %s", calls, got.Digest, err, want.Digest)
+	}
+}
+
 func TestReusedWorkspaceGivesSameResults(t *testing.T) {
 	var ws Workspace
 	var prev *core.Table

@@ -183,12 +183,16 @@ func sameContent(a, b *core.Table) bool {
 	if a.Hash != b.Hash || a.Policy != b.Policy || a.SlotBits != b.SlotBits || !slices.Equal(a.Roster, b.Roster) {
 		return false
 	}
+	return (isRanked(a) && isRanked(b) || sameRows(a, b)) && slices.EqualFunc(exceptionsOf(a), exceptionsOf(b), sameException)
+}
+
+func sameRows(a, b *core.Table) bool {
 	for slot := range uint32(a.Slots()) {
 		if *a.Row(slot) != *b.Row(slot) {
 			return false
 		}
 	}
-	return slices.EqualFunc(exceptionsOf(a), exceptionsOf(b), sameException)
+	return true
 }
 
 // reusePages makes t share identical pages with prev, to save memory while both tables are in use.
@@ -223,6 +227,10 @@ func digest(t *core.Table) (sum core.Digest) {
 		e.text(n.Zone)
 	}
 	e.num(uint64(t.SlotBits))
+	e.packed = make([]rowBytes, len(t.PackedRows()))
+	for i := range e.packed {
+		putRow(&e.packed[i], &t.PackedRows()[i])
+	}
 	for page := range t.Slots() / core.PageSlots {
 		e.rows(t, uint32(page)*core.PageSlots)
 		var exceptions []core.Exception
@@ -244,8 +252,9 @@ func digest(t *core.Table) (sum core.Digest) {
 }
 
 type encoder struct {
-	sum hash.Hash
-	buf []byte // not yet hashed
+	sum    hash.Hash
+	buf    []byte     // not yet hashed
+	packed []rowBytes // the table's PackedRows
 }
 
 func (e *encoder) num(v uint64) { e.buf = binary.BigEndian.AppendUint64(e.buf, v) }
@@ -273,12 +282,21 @@ func (e *encoder) rows(t *core.Table, first uint32) {
 	e.buf = slices.Grow(e.buf, pageBytes)[:n+pageBytes]
 	page := (*[pageBytes]byte)(e.buf[n:])
 	for i := range core.PageSlots {
-		r := t.Row(first + uint32(i))
-		b := page[16*i : 16*i+16]
-		binary.BigEndian.PutUint64(b, uint64(r[0])<<48|uint64(r[1])<<32|uint64(r[2])<<16|uint64(r[3]))
-		binary.BigEndian.PutUint64(b[8:], uint64(r[4])<<48|uint64(r[5])<<32|uint64(r[6])<<16|uint64(r[7]))
+		b := (*rowBytes)(page[16*i:])
+		if slot := first + uint32(i); t.Pages == nil {
+			*b = e.packed[t.PackedIndex(slot)]
+		} else {
+			putRow(b, t.Row(slot))
+		}
 	}
 	e.flush()
+}
+
+type rowBytes [core.RowLen * 2]byte
+
+func putRow(b *rowBytes, r *core.Row) {
+	binary.BigEndian.PutUint64(b[:], uint64(r[0])<<48|uint64(r[1])<<32|uint64(r[2])<<16|uint64(r[3]))
+	binary.BigEndian.PutUint64(b[8:], uint64(r[4])<<48|uint64(r[5])<<32|uint64(r[6])<<16|uint64(r[7]))
 }
 
 // refs writes no length prefix. Callers write one where the length is variable.

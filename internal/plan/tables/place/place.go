@@ -66,9 +66,12 @@ func HashFor(cluster string) core.Hash {
 // Workspace is not safe for concurrent use.
 type Workspace struct {
 	Ranks *Ranks // speeds up Encode and Decode; may be nil
+	// InParallel, if not nil, calls work with each number below parts, in any order and on several cores. Build uses it to rank a large pool.
+	InParallel func(parts int, work func(part int))
 
 	rows    []core.Row
 	homes   []core.NodeRef
+	numbers []uint16 // of the slots' orders
 	deflate *flate.Writer
 	level   int // of deflate
 	inflate io.Reader
@@ -99,7 +102,7 @@ type Workspace struct {
 // node is renumbered, so forgetting a node moves no key.
 //
 // A first table examines every node in every slot. Since slots grow with nodes, the cost is
-// quadratic: 1 s of CPU time for 3,000 nodes and 10 s for 10,000. A later table costs little more
+// quadratic: 0.7 s of CPU time for 3,000 nodes and 8 s for 10,000, with two multiplications for each node and slot. A later table costs little more
 // than one pass over the slots if few nodes change, and about as much as a first table if most do.
 func Build(prev *core.Table, in Input) (*core.Table, error) { return new(Workspace).Build(prev, in) }
 
@@ -156,6 +159,10 @@ func (ws *Workspace) build(prev *core.Table, in *Input) (*core.Table, error) {
 		t.SlotBits = byNameSlotBits
 	case prev != nil && !prev.PlacesByName():
 		t.SlotBits = max(t.SlotBits, prev.SlotBits)
+	}
+	if t.PlacesByName() && !t.IsFrozen() && hasFewNodes(t) && len(in.Pins) == 0 {
+		ws.packByName(t, prev, changed, in.Shards)
+		return t, nil
 	}
 	d := ws.newDraft(t)
 	pins := in.Pins

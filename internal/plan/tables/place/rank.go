@@ -20,6 +20,10 @@ type ranking struct {
 	first    threshold   // initial threshold for best
 	weighted bool        // the weights are not all equal
 	bits     uint8       // the table's SlotBits
+
+	// These fields are set on first use; see orders.go.
+	orders []core.Row
+	hashes [][core.PageSlots]uint64 // by node, in the slots of one page; the last element holds the seeds of the slots
 }
 
 // candidate holds the fields of a node that the inner loop needs.
@@ -113,10 +117,9 @@ func (k *ranking) slotSeed(slot uint32) uint64 {
 
 // mix is the finalizer of SplitMix64 (Steele, Lea and Flood, 2014; constants of Stafford's variant
 // 13).
-func mix(x uint64) uint64 {
-	x = multiply(premix(x))
-	return x ^ x>>31
-}
+func mix(x uint64) uint64 { return postmix(multiply(premix(x))) }
+
+func postmix(x uint64) uint64 { return x ^ x>>31 }
 
 // premix is the first step of mix. Since premix(a^b) == premix(a)^premix(b), it can be precomputed
 // per node and per slot instead of per pair.
@@ -181,74 +184,6 @@ func (k *ranking) rank(first uint32, rows []core.Row) {
 	}
 }
 
-// rankAll implements rank for nodes that all fit in a row. A node's position is the number of nodes
-// that beat it. Unlike sorting, counting has no branches that depend on the random order.
-func (k *ranking) rankAll(first uint32, rows []core.Row) {
-	var hashes [core.RowLen][core.PageSlots]uint64
-	var seeds [core.PageSlots]uint64
-	for rows := range slices.Chunk(rows, core.PageSlots) {
-		var positions [core.RowLen][core.PageSlots]uint8
-		for s := range seeds {
-			seeds[s] = k.slotSeed(first + uint32(s))
-		}
-		for i, a := range k.nodes {
-			for s := range seeds {
-				hashes[i][s] = mix(a.seed ^ seeds[s])
-			}
-			for j, b := range k.nodes[:i] {
-				k.countLosses(a, b, &hashes[i], &hashes[j], &positions[i], &positions[j])
-			}
-		}
-		empty := emptyRow()
-		for s := range rows {
-			rows[s] = empty
-		}
-		for i, a := range k.nodes {
-			for s, at := range positions[i][:len(rows)] {
-				rows[s][at%core.RowLen] = a.ref
-			}
-		}
-		first += core.PageSlots
-	}
-}
-
-// countLosses compares two nodes in each slot of a page, and increments the loser's count.
-func (k *ranking) countLosses(a, b candidate, hashesA, hashesB *[core.PageSlots]uint64, lossesA, lossesB *[core.PageSlots]uint8) {
-	if a.weight == b.weight && a.seed != b.seed { // mix is a bijection, so there are no ties
-		for s := range hashesA {
-			_, lost := bits.Sub64(hashesA[s], hashesB[s], 0)
-			lossesA[s] += uint8(lost)
-			lossesB[s] += uint8(1 - lost)
-		}
-		return
-	}
-	for s := range hashesA {
-		leastA, mostA := costBounds(hashesA[s])
-		leastB, mostB := costBounds(hashesB[s])
-		_, won := bits.Sub64(mostA*uint64(b.weight), leastB*uint64(a.weight), 0)
-		_, lost := bits.Sub64(mostB*uint64(a.weight), leastA*uint64(b.weight), 0)
-		if won == lost { // the bounds overlap, in about one slot of a hundred
-			x, y := k.scoreOf(a, hashesA[s]), k.scoreOf(b, hashesB[s])
-			if k.ranksBefore(&y, &x) {
-				lost = 1
-			}
-		}
-		lossesA[s] += uint8(lost)
-		lossesB[s] += uint8(1 - lost)
-	}
-}
-
-// costSteps holds negLog2 of the lowest hash with each top byte, and then 0. It is read-only.
-var costSteps = func() (steps [257]uint64) {
-	for top := range uint64(256) {
-		steps[top] = negLog2(top << 56)
-	}
-	return steps
-}()
-
-// costBounds returns bounds for negLog2(hash), at a small fraction of its cost.
-func costBounds(hash uint64) (least, most uint64) { return costSteps[hash>>56+1], costSteps[hash>>56] }
-
 // best fills dst with a slot's top-ranked nodes, omitting those for which skip returns true, and
 // returns their number.
 func (k *ranking) best(slot uint32, dst []core.NodeRef, skip func(core.NodeRef) bool) int {
@@ -306,15 +241,30 @@ func (k *ranking) scan(slot uint32, found []score, least threshold, skip func(co
 func (g *group) next(i int, s uint64, least *threshold) (int, uint64) {
 	half := premix(s)
 	lowest := least.hashForAll(g) &^ (1<<33 - 1) // clear the bits in which multiply differs from mix
-	for ; i < len(g.seeds); i++ {
-		if multiply(g.seeds[i]^half) < lowest {
-			continue
+	for ; ; i++ {
+		i += countBelow(g.seeds[i:], half, lowest)
+		if i == len(g.seeds) {
+			return i, 0
 		}
 		if hash := mix(g.nodes[i].seed ^ s); hash >= least.hashFor(g.nodes[i].weight) {
 			return i, hash
 		}
 	}
-	return i, 0
+}
+
+// countBelow returns the number of seeds at the start whose product with half is less than lowest.
+func countBelow(seeds []uint64, half, lowest uint64) (i int) {
+	isBelow := func(seed uint64) bool { return multiply(seed^half) < lowest }
+	for ; i < len(seeds)-7; i += 8 { // unrolled, because the loop would cost as much as the hash
+		s := (*[8]uint64)(seeds[i:])
+		if !(isBelow(s[0]) && isBelow(s[1]) && isBelow(s[2]) && isBelow(s[3]) && isBelow(s[4]) && isBelow(s[5]) && isBelow(s[6]) && isBelow(s[7])) {
+			break
+		}
+	}
+	for i < len(seeds) && isBelow(seeds[i]) {
+		i++
+	}
+	return i
 }
 
 // threshold is the draw that a node needs in order to rank before a reference node.

@@ -54,21 +54,33 @@ func (d *draft) rankShards(prev *core.Table, changed []core.NodeRef, shards []co
 		d.copyRows(prev)
 		return
 	}
-	spare := make([]bool, len(d.roster))
-	for ref := range d.roster {
-		spare[ref] = !slices.Contains(shards, d.roster[ref].ID)
-	}
+	spare := spareNodes(d.roster, shards)
 	isSpare := func(ref core.NodeRef) bool { return spare[ref] }
-	d.rank(0, d.rows)
+	d.rankRows()
 	for slot := range d.rows {
-		row := &d.rows[slot]
-		at := slices.IndexFunc(row[:], func(ref core.NodeRef) bool { return ref != core.NoNode && !spare[ref] })
-		if at >= 0 {
-			row[0], row[at] = row[at], row[0]
-		} else {
+		if row := &d.rows[slot]; !putShardFirst(row, spare) {
 			d.best(uint32(slot), row[:1], isSpare)
 		}
 	}
+}
+
+// spareNodes returns, by NodeRef, whether a node is none of the sorted shards.
+func spareNodes(roster []core.RosterNode, shards []core.NodeID) []bool {
+	spare := make([]bool, len(roster))
+	for ref := range roster {
+		_, isShard := slices.BinarySearch(shards, roster[ref].ID)
+		spare[ref] = !isShard
+	}
+	return spare
+}
+
+// putShardFirst swaps the first node of a row with its first shard, and reports whether it has one.
+func putShardFirst(row *core.Row, spare []bool) bool {
+	at := slices.IndexFunc(row[:], func(ref core.NodeRef) bool { return ref != core.NoNode && !spare[ref] })
+	if at >= 0 {
+		row[0], row[at] = row[at], row[0]
+	}
+	return at >= 0
 }
 
 func (d *draft) copyRows(from *core.Table) {
