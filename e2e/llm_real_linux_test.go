@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 
@@ -130,6 +131,39 @@ func (s *inferenceSite) expectStreamToOutlast(t *testing.T, message string) {
 	}
 }
 
+// expectEveryPostToSucceed mixes whole responses, streams and errors, from more clients than llama.cpp has threads.
+// After some of them, llama.cpp closes the connection without saying so.
+func (s *inferenceSite) expectEveryPostToSucceed(t testing.TB, rounds int) {
+	const chat = `{"model": "small", "max_tokens": 1, "stream": %t, "messages": [{"role": "user", "content": "%d"}]}`
+	var clients sync.WaitGroup
+	for c := range 12 {
+		clients.Go(func() {
+			for i := range rounds {
+				body := fmt.Sprintf(chat, (c+i)%3 == 0, c)
+				want := http.StatusOK
+				if (c+i)%7 == 0 {
+					body = `{"model": "small", "messages": "none"}`
+					want = http.StatusBadRequest
+				}
+				req, _ := http.NewRequest("POST", s.url("/v1/chat/completions"), strings.NewReader(body))
+				req.Header.Set("Authorization", "Bearer "+inferenceKey)
+				resp, err := s.client.Do(req)
+				if err != nil {
+					t.Errorf("POST %s: %v", body, err)
+					return
+				}
+				text, err := io.ReadAll(resp.Body)
+				resp.Body.Close()
+				if err != nil || resp.StatusCode != want {
+					t.Errorf("POST %s: status %d, error %v and body %q; want the status %d", body, resp.StatusCode, err, text, want)
+					return
+				}
+			}
+		})
+	}
+	clients.Wait()
+}
+
 func TestLLMExampleWithLlamaCpp(t *testing.T) {
 	t.Parallel()
 	s := serveInference(t, startLlamaServer)
@@ -138,6 +172,7 @@ func TestLLMExampleWithLlamaCpp(t *testing.T) {
 	}
 	s.expectModelList(t)
 	t.Run("from a browser", s.expectCrossOriginCalls)
+	s.expectEveryPostToSucceed(t, 15)
 	s.expectStreamToOutlast(t, "extending the drain") // after the general deadline
 }
 
