@@ -170,6 +170,10 @@ fuzz: ## every fuzz target for FUZZTIME, one after the other
 bench: ## CPU and memory compared with HAProxy and nginx, in one interleaved run; ARGS=-help lists the flags
 	$(GO) run ./bench $(ARGS)
 
+.PHONY: sweep
+sweep: build ## time the start, the commands and the API at usual sizes and at ten times those: about 2 minutes; ARGS=-h lists the flags
+	$(GO) run ./bench/sweep -roost bin/roost $(ARGS)
+
 .PHONY: replay
 replay: ## cold starts, load and delay compared with HAProxy's rule, on the traces in the folder TRACES or on generated ones
 	$(GO) run ./bench/replay -traces '$(TRACES)' $(ARGS)
