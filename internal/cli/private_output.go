@@ -3,13 +3,12 @@ package cli
 import (
 	"fmt"
 	"io"
-	"os"
 )
 
 // hideFromOthers removes the access of other users, if out is a file. A shell creates the target of a redirection
 // with the umask, which usually lets everybody read it. The group keeps its access, because a service may need it.
 func hideFromOthers(out io.Writer) error {
-	file, ok := out.(*os.File)
+	file, ok := fileOf(out)
 	if !ok {
 		return nil
 	}

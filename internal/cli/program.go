@@ -91,7 +91,9 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		c.Args = verbs
 		c.RunE = func(cmd *cobra.Command, _ []string) error { return cmd.Help() }
 	}
+	stopProgress := showProgress(root, args)
 	cmd, err := root.ExecuteContextC(ctx)
+	stopProgress()
 	if err == nil {
 		return exitOK
 	}

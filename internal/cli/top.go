@@ -70,6 +70,6 @@ func (o *online) completePoolOrService(cmd *cobra.Command, args []string, typed 
 
 // isScreen reports whether w is a terminal that supports cursor movement.
 func isScreen(w io.Writer) bool {
-	f, ok := w.(*os.File)
+	f, ok := fileOf(w)
 	return ok && term.IsTerminal(int(f.Fd())) && os.Getenv("TERM") != "dumb"
 }
