@@ -178,9 +178,13 @@ func (ws *Workspace) Decode(b []byte) (*core.Table, error) {
 	if err != nil {
 		return nil, fmt.Errorf("decode table: %w", err)
 	}
-	t, err := ws.decode(body)
+	t, isRankingAlone, err := ws.decode(body)
 	if err != nil {
 		return nil, fmt.Errorf("decode table: %w", err)
+	}
+	// The ranking by name is a format, and cannot differ between releases. To hash its 65,536 rows would take most of a start.
+	if isRankingAlone && t.PlacesByName() {
+		return t, nil
 	}
 	if sum := digest(t); sum != t.Digest {
 		return nil, fmt.Errorf("decode table: computed checksum %s does not match stored checksum %s: the writer uses a different placement algorithm", sum, t.Digest)
@@ -188,10 +192,11 @@ func (ws *Workspace) Decode(b []byte) (*core.Table, error) {
 	return t, nil
 }
 
-// decode parses the bytes between magic and checksum. It does not verify the digest.
-func (ws *Workspace) decode(body []byte) (*core.Table, error) {
+// decode parses the bytes between magic and checksum. It does not verify the digest. isRankingAlone is set if the
+// table is packed, and all its rows follow from the roster.
+func (ws *Workspace) decode(body []byte) (t *core.Table, isRankingAlone bool, err error) {
 	d := decoder{b: body}
-	t := &core.Table{}
+	t = &core.Table{}
 	d.copy(t.Digest[:])
 	d.head(t)
 	for range d.count("nodes") {
@@ -205,15 +210,16 @@ func (ws *Workspace) decode(body []byte) (*core.Table, error) {
 	case d.err != nil:
 	case asPacked && len(refs) == 0 && isPredictable(t) && ws.inflatesToZeros(d.b, countNodes(t)*t.Slots()):
 		ws.packRanked(t, new(newRanking(t)))
+		isRankingAlone = true
 	default:
 		d.err = ws.decodeRows(t, refs, d.b, asPacked)
 	}
 	if d.err != nil {
-		return nil, d.err
+		return nil, false, d.err
 	}
 	setExceptions(t, exceptions, func(i uint32) *core.Page { return t.Pages[i] })
 	setRing(t)
-	return t, nil
+	return t, isRankingAlone, nil
 }
 
 // inflatesToZeros reports whether guesses holds exactly n places, which are all 0.

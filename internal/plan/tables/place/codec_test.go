@@ -297,7 +297,7 @@ func TestDecodeRejectsInvalidTables(t *testing.T) {
 	if _, err := Decode(Encode(tb)); err == nil || !strings.Contains(err.Error(), "checksum") {
 		t.Errorf("Decode with a wrong digest = %v, want a checksum error", err)
 	}
-	if _, err := new(Workspace).decode(append(body(tb), 0)); err == nil || !strings.Contains(err.Error(), "trailing data") {
+	if _, _, err := new(Workspace).decode(append(body(tb), 0)); err == nil || !strings.Contains(err.Error(), "trailing data") {
 		t.Errorf("decode with an extra byte = %v, want an error about trailing data", err)
 	}
 }
@@ -309,7 +309,7 @@ func FuzzDecode(f *testing.F) {
 		if _, err := Decode(b); err == nil {
 			t.Fatal("Decode accepted data without the magic prefix")
 		}
-		tb, err := new(Workspace).decode(b)
+		tb, _, err := new(Workspace).decode(b)
 		if err != nil {
 			return
 		}
