@@ -18,22 +18,18 @@ import (
 	"roost/internal/admin/api"
 )
 
-// maxBody is the maximum size of a request body. It is several times the size of an explain request
-// with a long (16 KiB) head.
-const maxBody = 64 << 10
-
 // readBody buffers the whole request body, so that handlers never see network errors. It returns
 // nil on success.
 func readBody(w http.ResponseWriter, r *http.Request, wanted bool) *failure {
-	if r.ContentLength > maxBody {
-		return refuse(http.StatusRequestEntityTooLarge, api.CodeTooLarge, "the body has %d bytes; the limit is %d", r.ContentLength, maxBody)
+	if r.ContentLength > api.MaxBody {
+		return refuse(http.StatusRequestEntityTooLarge, api.CodeTooLarge, "the body has %d bytes; the limit is %d", r.ContentLength, api.MaxBody)
 	}
-	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxBody))
+	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, api.MaxBody))
 	var long *http.MaxBytesError
 	var slow net.Error
 	switch {
 	case errors.As(err, &long):
-		return refuse(http.StatusRequestEntityTooLarge, api.CodeTooLarge, "the body exceeds the limit of %d bytes", maxBody)
+		return refuse(http.StatusRequestEntityTooLarge, api.CodeTooLarge, "the body exceeds the limit of %d bytes", api.MaxBody)
 	case errors.As(err, &slow) && slow.Timeout():
 		return refuse(http.StatusRequestTimeout, api.CodeBadRequest, "the body did not arrive within %v", readTimeout)
 	case err != nil:

@@ -14,6 +14,7 @@ import (
 	"net/http/httptest"
 	"net/netip"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -72,6 +73,10 @@ func (f *fake) hold(_ context.Context, _ core.PoolID, tenant string) (api.Tenant
 	return api.TenantHold{Tenant: tenant, Balancers: 2, Obstacles: []string{"lb2 does not hold it"}}, f.refuse
 }
 
+func (f *fake) firstHomes(_ core.PoolID, keys []string) (api.FirstHomes, error) {
+	return api.FirstHomes{Nodes: slices.Repeat([]core.NodeID{"n2"}, len(keys))}, f.refuse
+}
+
 func (f *fake) key(pool core.PoolID, key string) (api.Key, error) {
 	return api.Key{Pool: pool, Key: key, Hash: "00f1", Slot: 7, Exception: "pin", Homes: []core.NodeID{"n2"}, Epoch: "1.4.27-0a0b0c0d"}, f.refuse
 }
@@ -100,7 +105,7 @@ func (f *fake) options() Options {
 		},
 		Token: func() Token { return Token{sha256.Sum256([]byte(secret)), true} },
 		Log:   slog.New(f.events), Metrics: NewMetrics(s), Events: f.events,
-		Status: state, Node: parse, Change: f.change, Key: f.key, Hold: f.hold, Table: f.table,
+		Status: state, Node: parse, Change: f.change, Key: f.key, FirstHomes: f.firstHomes, Hold: f.hold, Table: f.table,
 		Config: func() api.Config {
 			return api.Config{Digest: "0123456789ab", Files: []string{"/etc/roost.yaml"}, YAML: "cluster: demo\n", Reload: state().Reload}
 		},

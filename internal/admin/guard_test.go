@@ -36,7 +36,7 @@ func TestBadRequestsGetProblemDetails(t *testing.T) {
 		{"DELETE", "/", "", nil, 405, api.CodeMethod, "GET, HEAD"},
 		{"OPTIONS", "/api/v1/status", "", nil, 405, api.CodeMethod, "GET, HEAD"},
 		{"PUT", node, "", nil, 405, api.CodeMethod, "GET, HEAD, PATCH, DELETE"},
-		{"GET", "/api/v1/status", strings.Repeat("x", maxBody+1), nil, 413, api.CodeTooLarge, "65536"},
+		{"GET", "/api/v1/status", strings.Repeat("x", api.MaxBody+1), nil, 413, api.CodeTooLarge, "65536"},
 		{"GET", "/api/v1/status", "{}", nil, 400, api.CodeBadBody, "takes no body"},
 		{"GET", "/api/v1/pools/web/rebalance", "", nil, 422, api.CodeInvalid, "does not move connections"},
 		{"POST", "/api/v1/pools/fn/nodes", `{"address":"10.0.0.9:80","ports":{"mqtt":65536}}`, nil, 422, api.CodeInvalid, "body.ports.mqtt: the number is out of range"},

@@ -52,6 +52,7 @@ var good = map[string]struct{ target, body string }{
 	"POST /api/v1/pools/{pool}/nodes/{node}/down":    {"/api/v1/pools/fn/nodes/n2/down", ``},
 	"POST /api/v1/pools/{pool}/nodes/{node}/undrain": {"/api/v1/pools/fn/nodes/n2/undrain", ""},
 	"GET /api/v1/pools/{pool}/keys/hold":             {"/api/v1/pools/fn/keys/hold?key=acme", ""},
+	"POST /api/v1/pools/{pool}/keys/homes":           {"/api/v1/pools/fn/keys/homes", `{"keys":["a/b","c"]}`},
 	"GET /api/v1/pools/{pool}/keys/where":            {"/api/v1/pools/fn/keys/where?key=a%2Fb", ""},
 	"GET /api/v1/pools/{pool}/rebalance":             {"/api/v1/pools/fn/rebalance", ""},
 	"POST /api/v1/pools/{pool}/rebalance/start":      {"/api/v1/pools/fn/rebalance/start", ""},
@@ -300,7 +301,7 @@ func (st stage) provoke(method, target, body, status string) *httptest.ResponseR
 	case "412":
 		st.fake.refuse = &core.ChangeError{Code: core.CodeRevisionChanged, Text: "somebody was faster"}
 	case "413":
-		body = strings.Repeat("x", maxBody+1)
+		body = strings.Repeat("x", api.MaxBody+1)
 	case "415":
 		return call(st.well, method, target, "x", "Content-Type", "text/plain")
 	case "422":

@@ -138,7 +138,7 @@ var commonStatuses = []int{http.StatusBadRequest, http.StatusUnauthorized, http.
 func add[I, O any](r *router, method, path, id, summary string, offered bool, errors []int,
 	h func(context.Context, *I) (*O, error), with ...func(*huma.Operation, *operation)) {
 	op := huma.Operation{OperationID: id, Method: method, Path: root + path, Summary: summary,
-		MaxBodyBytes: maxBody + 1, BodyReadTimeout: -1, // readBody has already read and limited the body
+		MaxBodyBytes: api.MaxBody + 1, BodyReadTimeout: -1, // readBody has already read and limited the body
 		Errors: slices.Concat(commonStatuses, []int{http.StatusUnprocessableEntity, http.StatusNotImplemented}, errors)}
 	var needs operation
 	_, needs.body = reflect.TypeFor[I]().FieldByName("Body")

@@ -76,6 +76,10 @@ type Changed struct {
 // Preview describes the effect of a change without applying it.
 type Preview = core.Preview
 
+// MaxBody is the maximum size of a request body. It is several times the size of an explain request
+// with a long (16 KiB) head.
+const MaxBody = 64 << 10
+
 // Key describes the current placement of a key.
 type Key struct {
 	Pool       core.PoolID   `json:"pool"`
@@ -93,6 +97,16 @@ type Key struct {
 	Limited    bool          `json:"limited,omitempty" doc:"the pool has max_nodes, so the key uses only its homes, and next only stands in for a home that is out of service"`
 	Warning    string        `json:"warning,omitempty" doc:"why no request can have this key"`
 	Remembered *Remembered   `json:"remembered,omitempty" doc:"only in a pool with remember or sessions; a remembered node that takes requests is also the first of homes"`
+}
+
+// Keys lists the keys of a request for FirstHomes.
+type Keys struct {
+	Keys []string `json:"keys" doc:"as many as fit into a body of 64 KiB"`
+}
+
+// FirstHomes holds the first home of each of several keys.
+type FirstHomes struct {
+	Nodes []core.NodeID `json:"nodes" doc:"in the order of the keys; empty for a key that has no home"`
 }
 
 // TenantHold is the state of a tenant's hold in the whole cluster.

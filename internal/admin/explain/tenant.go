@@ -1,7 +1,6 @@
 package explain
 
 import (
-	"cmp"
 	"fmt"
 
 	"roost/internal/admin/api"
@@ -10,11 +9,11 @@ import (
 )
 
 // describeTenant completes the placement of a key in a pool that keeps data.
-func describeTenant(a *api.Key, snap *core.Snapshot, p *core.PoolView, hash core.KeyHash) {
+func describeTenant(a *api.Key, p *core.PoolView, hash core.KeyHash) {
 	d := p.Live.Directory.Load()
 	t := p.FindTenant(d, []byte(a.Key), hash)
 	a.Spread, _ = Spread(p, hash, mono.Now())
-	a.Warning = cmp.Or(keyWarning(snap, p.ID, a.Key), whyTenantIsRefused(p, d, a.Key, t))
+	a.Warning = whyTenantIsRefused(p, d, a.Key, t)
 	a.Homes = []core.NodeID{}
 	a.Next = []core.NodeID{}
 	if t.Name != "" && (d == nil || !d.IsUnread) {
