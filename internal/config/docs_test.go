@@ -102,10 +102,10 @@ func children(all []setting, parent string) bool {
 	return false
 }
 
-// codesDoc returns a Markdown table of the codes in codes.go and their comments.
+// codesDoc returns a Markdown table of the codes in diagnostics_codes.go and their comments.
 func codesDoc(t *testing.T) string {
 	t.Helper()
-	file, err := parser.ParseFile(token.NewFileSet(), "codes.go", nil, parser.ParseComments)
+	file, err := parser.ParseFile(token.NewFileSet(), "diagnostics_codes.go", nil, parser.ParseComments)
 	if err != nil {
 		t.Fatal(err)
 	}

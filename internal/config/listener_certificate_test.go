@@ -274,7 +274,7 @@ log: { access: /late/log }
 	w := testSystem(t)
 	w.stat = func(path string) (fs.FileInfo, error) {
 		if path == "/etc/roost/access.log" {
-			return os.Stat("certificate_test.go")
+			return os.Stat("listener_certificate_test.go")
 		}
 		return os.Stat(".")
 	}
