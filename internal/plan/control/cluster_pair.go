@@ -18,7 +18,7 @@ import (
 //     therefore prevail when the two meet, whoever has restarted in between.
 //
 // With strict owners, only the first rule applies: the voter that breaks ties serves those keys, so its tables must prevail.
-// pair_lists.go has the rule for the nodes of an absent partner.
+// cluster_pair_lists.go has the rule for the nodes of an absent partner.
 
 const (
 	// servedSecond is the credit for a second in which clients got data from a node. Any other second counts as 1, which

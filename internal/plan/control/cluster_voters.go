@@ -11,7 +11,7 @@ import (
 
 // The list of voters changes only with the consent of a majority of the current list. A voter that
 // has shut down is retired: it leaves Manifest.Voters, and stays in Manifest.Unreachable for as long
-// as its node lists are valid. seat.go keeps a majority available for that change. ADR 19 has the
+// as its node lists are valid. cluster_seat.go keeps a majority available for that change. ADR 19 has the
 // reasons.
 
 const (

@@ -11,7 +11,7 @@ import (
 	"roost/internal/plan/health/outage"
 )
 
-// This file applies the verdicts of package outage. outage_evidence.go collects their input.
+// This file applies the verdicts of package outage. node_outage_evidence.go collects their input.
 
 // servingFor is how long data received from an unhealthy node counts as proof that it works. It
 // is twice the usual MQTT keep-alive interval.

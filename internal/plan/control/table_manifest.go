@@ -21,8 +21,8 @@ import (
 //	install           the manifest takes effect here, and rebuild publishes it
 //	keepManifest      the manifest is stored for the next process
 //
-// While a shared store is unavailable, the rules of interim.go apply. Node failures
-// and recoveries need no new table; see deaths.go. Without a shared store, tables take effect
+// While a shared store is unavailable, the rules of cluster_interim_leader.go apply. Node failures
+// and recoveries need no new table; see node_deaths.go. Without a shared store, tables take effect
 // before they are stored, so a full disk blocks operators' changes but nothing else.
 
 const (
@@ -76,7 +76,7 @@ func (w *World) installOrPropose(now mono.Time, plans map[core.PoolID]*plan) {
 }
 
 // nextManifest returns the successor of the current manifest, or nil if none is needed. A manifest is needed when
-// tables or voters have changed, when the store is behind, and when half of a split pair has credit to record (see pair.go).
+// tables or voters have changed, when the store is behind, and when half of a split pair has credit to record (see cluster_pair.go).
 // A new holder of the store's lease always creates a manifest, because its epoch identifies the leader to the others.
 func (c *clusterState) nextManifest(now mono.Time, tables map[core.PoolID]*core.Table) *core.Manifest {
 	prev := c.manifest

@@ -21,10 +21,10 @@ type State struct {
 	Config            string `json:"Config"`            // short digest of its routes and pools, for display
 	UnreachableVoters uint64 `json:"Misses"`            // hash of the voters that it cannot reach; 0 if none
 	Lease             bool   `json:"Lease,omitempty"`   // it holds the store's lease
-	Interim           bool   `json:"Interim,omitempty"` // it leads while the store fails; see interim.go
+	Interim           bool   `json:"Interim,omitempty"` // it leads while the store fails; see cluster_interim_leader.go
 	Behind            bool   `json:"Behind,omitempty"`  // it has lacked newer tables or their addresses for some seconds
 
-	Delegate   core.MemberID `json:"Heir,omitempty"`     // the balancer to which it has lent its vote; see seat.go
+	Delegate   core.MemberID `json:"Heir,omitempty"`     // the balancer to which it has lent its vote; see cluster_seat.go
 	FormerName core.MemberID `json:"Formerly,omitempty"` // the stopped balancer whose state and vote it has taken over
 
 	// These are always true. Only release 0.10.0 reads them.
@@ -58,7 +58,7 @@ type clusterState struct {
 
 	leasedAt       mono.Time     // when leaseTerm last changed
 	unconfirmed    *heldManifest // the last proposal, until the store accepts or rejects it; outlasts the lease
-	interim        bool          // this balancer leads while the store fails; see interim.go
+	interim        bool          // this balancer leads while the store fails; see cluster_interim_leader.go
 	missedAuthorAt mono.Time     // when the manifest came from across a partition, or 0; see awaitsAuthor
 
 	lastState   State // last State sent to peers
@@ -75,7 +75,7 @@ type clusterState struct {
 	agentNodes  AgentNodes            // nodes that this process has received from agents, and reports to its peers
 	savedPeers  []SavedPeer           // restored in the first step
 
-	credit   credit                // earned by serving while the partner is absent; see pair.go
+	credit   credit                // earned by serving while the partner is absent; see cluster_pair.go
 	listedAt map[nodeKey]mono.Time // in a pair, when this balancer last listed each of its recent nodes
 	editedAt map[nodeKey]mono.Time // in a pair, when a recent reload changed or removed each node
 

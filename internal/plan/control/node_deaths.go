@@ -24,7 +24,7 @@ import (
 //
 // None of this needs a new table. Only in a pool with moves does the leader then write the new
 // owners of the node's groups into the table, so that the groups later return in steps instead of
-// all at once (moves.go).
+// all at once (room_moves.go).
 
 // nodeKey identifies a node across the cluster.
 type nodeKey struct {
