@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"roost/internal/core"
-	"roost/internal/traffic/auth/jwt"
+	"roost/internal/format/jwt"
 	"roost/internal/traffic/route"
 )
 

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/format/jwt"
 	"roost/internal/format/pki"
-	"roost/internal/traffic/auth/jwt"
 )
 
 // checkCertificate reports problems with the certificate files that would affect a TLS handshake.

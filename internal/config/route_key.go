@@ -10,7 +10,7 @@ import (
 	"go.yaml.in/yaml/v4"
 
 	"roost/internal/core"
-	"roost/internal/traffic/auth/jwt"
+	"roost/internal/format/jwt"
 	"roost/internal/traffic/route"
 )
 

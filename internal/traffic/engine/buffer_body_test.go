@@ -15,7 +15,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/testkit/budgettest"
-	"roost/internal/traffic/engine/buffer"
+	"roost/internal/traffic/buffer"
 	"roost/internal/traffic/engine/enginetest"
 )
 

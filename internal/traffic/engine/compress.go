@@ -6,9 +6,9 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
+	"roost/internal/traffic/buffer"
 	"roost/internal/traffic/compress"
 	"roost/internal/traffic/compress/workers"
-	"roost/internal/traffic/engine/buffer"
 	"roost/internal/traffic/engine/kernel"
 	"roost/internal/traffic/pick"
 	"roost/internal/traffic/protocol/h1"

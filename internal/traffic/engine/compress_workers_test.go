@@ -15,9 +15,9 @@ import (
 	"time"
 
 	"roost/internal/testkit/waittest"
+	"roost/internal/traffic/buffer"
 	"roost/internal/traffic/compress"
 	"roost/internal/traffic/compress/workers"
-	"roost/internal/traffic/engine/buffer"
 	"roost/internal/traffic/engine/enginetest"
 )
 

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"roost/internal/core/mono"
-	"roost/internal/traffic/engine/buffer"
+	"roost/internal/traffic/buffer"
 	"roost/internal/traffic/protocol/h2"
 )
 

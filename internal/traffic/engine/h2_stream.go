@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"roost/internal/core/mono"
-	"roost/internal/traffic/engine/buffer"
+	"roost/internal/traffic/buffer"
 	"roost/internal/traffic/engine/kernel"
 	"roost/internal/traffic/protocol/h2"
 )

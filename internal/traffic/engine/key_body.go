@@ -4,7 +4,7 @@ import (
 	"slices"
 	"syscall"
 
-	"roost/internal/traffic/engine/buffer"
+	"roost/internal/traffic/buffer"
 	"roost/internal/traffic/proxy"
 )
 

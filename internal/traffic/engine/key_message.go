@@ -4,7 +4,7 @@ import (
 	"syscall"
 
 	"roost/internal/core"
-	"roost/internal/traffic/engine/buffer"
+	"roost/internal/traffic/buffer"
 	"roost/internal/traffic/proxy"
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/traffic/engine/buffer"
+	"roost/internal/traffic/buffer"
 	"roost/internal/traffic/engine/kernel"
 	"roost/internal/traffic/protocol/h2"
 	"roost/internal/traffic/proxy"

@@ -10,8 +10,8 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/testkit/waittest"
+	"roost/internal/traffic/buffer"
 	"roost/internal/traffic/compress"
-	"roost/internal/traffic/engine/buffer"
 	"roost/internal/traffic/engine/enginetest"
 )
 

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"roost/internal/core"
+	"roost/internal/format/jwt"
 	"roost/internal/testkit/budgettest"
-	"roost/internal/traffic/auth/jwt"
 )
 
 func jwtOf(claims string) string {

@@ -6,7 +6,7 @@ import (
 	"unicode/utf8"
 
 	"roost/internal/core"
-	"roost/internal/traffic/auth/jwt"
+	"roost/internal/format/jwt"
 )
 
 const (

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"roost/internal/traffic/buffer"
 	"roost/internal/traffic/compress"
-	"roost/internal/traffic/engine/buffer"
 )
 
 func TestIdleWorkerReleasesItsEncoder(t *testing.T) {
