@@ -49,7 +49,7 @@ type tenantSite struct {
 
 // dataRecipe returns the manual's file for hashed tenants, as a member's config.
 func dataRecipe(t *testing.T) string {
-	return memberRecipe(blockAfter(t, "uses/stores.md", "### Hashed tenants", "yaml"))
+	return memberRecipe(blockAfter(t, "reference/data.md", "## Hashed tenants", "yaml"))
 }
 
 // blockAfter returns the first block of code in a language that follows some text in a page of the manual.

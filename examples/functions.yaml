@@ -6,7 +6,7 @@ listeners:
 pools:
   fn:
     nodes: [ "10.0.0.11:8080", "10.0.0.12:8080", "10.0.0.13:8080" ]
-    homes: 3
+    max_nodes: 3 # however hot a function is
     concurrency: 8 # calls that a server runs at once without slowing down; below that, a function stays on one server
     # fnlb's health check: the response of /version is JSON with at least this version.
     health: { probe: /version, min_version: 0.0.235 }

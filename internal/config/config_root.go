@@ -51,7 +51,7 @@ func (d *decoder) root(v value) *configDraft {
 	var version string
 	d.section(v,
 		choice(d, "version", "1", []string{"1"}, []string{"1"}, &version, "The format of the file. If a later format reads files differently, it will have a higher number, so that no file is misread."),
-		d.named("cluster", "roost", &f.cfg.Cluster, "The name of the cluster. It seeds the hash that places keys. The name alone does not make balancers agree: without `gossip` or a shared `store`, they can differ on most keys once nodes have changed. Anyone who knows the name can find keys that share a node, so choose a secret name if clients may be hostile."),
+		d.named("cluster", "roost", &f.cfg.Cluster, "The name of the cluster. It seeds the hash that places keys, except in pools that place by name or keep data. The name alone does not make balancers agree: without `gossip` or a shared `store`, they can differ on most keys once nodes have changed. Anyone who knows the name can find keys that share a node, so choose a secret name if clients may be hostile."),
 		f.renderSetting(d),
 		setting{name: "listeners", kind: "listeners by name", nested: true, read: func(v value) { f.readListeners(d, v) },
 			doc: "Where traffic comes in. The default is one listener, `web`, on `:8080`."},
