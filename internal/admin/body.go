@@ -177,7 +177,7 @@ func emptyLists(v reflect.Value) {
 		if v.IsNil() && v.CanSet() {
 			v.Set(reflect.MakeSlice(v.Type(), 0, 0))
 		}
-		for i := range v.Len() {
+		for i := 0; i < v.Len() && v.Type().Elem().Kind() != reflect.String; i++ {
 			emptyLists(v.Index(i))
 		}
 	}
