@@ -2,8 +2,8 @@
 // large in one respect, such as its number of pools, and runs at a usual size and at ten times that.
 //
 // A time is that of the clock, from the start of a command to its end. A step that can be repeated runs up to three times,
-// and its best time counts. Sweep prints the slowest steps. It fails if a step grows much faster than its site, unless the
-// site names that step as quadratic. docs/benchmarks.md has the results.
+// and its best time counts. Sweep prints the slowest steps. It fails if a step grows much faster than its job,
+// which normally grows like the site. docs/benchmarks.md has the results.
 package main
 
 import (
@@ -24,8 +24,8 @@ import (
 
 const (
 	factor = 10
-	// maxGrowth leaves room for sorting, for the CPU's caches and for noise.
-	maxGrowth = 2.5 * factor
+	// tolerance leaves room for sorting, for the CPU's caches and for noise.
+	tolerance = 2.5
 	// noticeable is the time below which growth is mostly noise.
 	noticeable = 200 * time.Millisecond
 )
@@ -40,7 +40,7 @@ type result struct {
 func (r result) growth() float64 { return r.large.Seconds() / r.usual.Seconds() }
 
 func (r result) growsTooFast() bool {
-	return r.large >= noticeable && r.growth() > maxGrowth && !slices.Contains(r.site.quadratic, r.step)
+	return r.large >= noticeable && r.growth() > tolerance*cmp.Or(r.site.jobs[r.step], factor)
 }
 
 func main() {
@@ -104,7 +104,7 @@ func report(out io.Writer, results []result, rows int) error {
 	}
 	w.Flush()
 	if failed > 0 {
-		return fmt.Errorf("%d of %d steps grow faster than their site", failed, len(results))
+		return fmt.Errorf("%d of %d steps grow faster than their job", failed, len(results))
 	}
 	fmt.Fprintf(out, "%d steps were timed\n", len(results))
 	return nil

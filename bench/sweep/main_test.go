@@ -7,7 +7,7 @@ import (
 )
 
 func TestReportFailsOnlyForUnexpectedGrowth(t *testing.T) {
-	s := &site{name: "nodes", usual: 10, quadratic: []string{"start"}}
+	s := &site{name: "nodes", usual: 10, jobs: map[string]float64{"start": 100}}
 	results := []result{
 		{s, "linear", time.Second, 10 * time.Second},
 		{s, "start", time.Second / 10, 9 * time.Second},

@@ -15,18 +15,18 @@ import (
 
 // site is a configuration that is large in one respect. Its pool p0 has the nodes n0 and n1, and serves the host h0.example.
 type site struct {
-	name      string
-	usual     int
-	write     func(f *files, size int)
-	steps     []string // besides those for all sites
-	quadratic []string // the steps whose job grows with the square of the size
+	name  string
+	usual int
+	write func(f *files, size int)
+	steps []string           // besides those for all sites
+	jobs  map[string]float64 // by step: how much its job grows, if that is more than the site does
 }
 
 func sites() []*site {
 	ofCaches := slices.Concat(changingSteps(), renderingSteps(), []string{"pools homes 2 --pool p0"})
 	return []*site{
-		// A new table ranks every node in every slot, and has 64 slots for each node.
-		{name: "nodes", usual: 1000, write: onePool("keeps: cache"), steps: ofCaches, quadratic: []string{firstStart}},
+		// The number of slots is a power of two, and grows 16 times here. A new table ranks every node in every slot.
+		{name: "nodes", usual: 1000, write: onePool("keeps: cache"), steps: ofCaches, jobs: map[string]float64{allSlots: 16, firstStart: 16 * factor}},
 		{name: "pools", usual: 300, write: manyPools("keeps: cache"), steps: ofCaches},
 		{name: "session-pools", usual: 300, write: manyPools("keeps: sessions"), steps: changingSteps()},
 		{name: "session-nodes", usual: 100, write: onePool("keeps: sessions"), steps: changingSteps()},

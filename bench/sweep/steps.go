@@ -11,6 +11,8 @@ const (
 	signUp        = "a new tenant is served"
 )
 
+const allSlots = "GET /api/v1/pools/p0/table?rows=true"
+
 // stepsOf returns all steps of a site, in their order.
 func stepsOf(s *site) []string {
 	return slices.Concat([]string{"check roost.yaml", firstStart, traffic}, showingSteps(), s.steps,
@@ -24,7 +26,7 @@ func showingSteps() []string {
 		"certs", "services", "config", "version", "web", "top p0 -o json", "top",
 		"explain http://h0.example/ -H X-Key:key1",
 		"GET /", "GET /ui", "GET /healthz", "GET /readyz", "GET /metrics", "GET /api/v1/openapi.json", "GET /api/v1/announced", "GET /api/v1/config/variables",
-		"GET /api/v1/nodes", "GET /api/v1/pools", "GET /api/v1/pools/p0/nodes", "GET /api/v1/pools/p0/nodes/n1", "GET /api/v1/pools/p0/table?rows=true",
+		"GET /api/v1/nodes", "GET /api/v1/pools", "GET /api/v1/pools/p0/nodes", "GET /api/v1/pools/p0/nodes/n1", allSlots,
 		"GET /api/v1/view?overview=true", "GET /api/v1/view?pool=p0",
 	}
 }
