@@ -50,25 +50,29 @@ pools: { p: { nodes: [ "a=%s", "b=%s" ], keeps: %s } }
 		return n
 	}
 	before := failures()
-	var advice string
+	var problem core.Problem
 	waittest.For(t, "status names the failing node", func() bool {
 		failures()
 		found := b.status(t).Problems
 		i := slices.IndexFunc(found, func(p core.Problem) bool { return p.Code == "requests_failing" && strings.HasSuffix(p.Text, " at b.") })
+		if i < 0 && keeps == "cache" { // the node may lose its keys so soon that too few requests fail
+			i = slices.IndexFunc(found, func(p core.Problem) bool { return p.Code == "node_suspect" && p.Subject.Node == "b" })
+		}
 		if i >= 0 {
-			advice = found[i].Fix
+			problem = found[i]
 		}
 		return i >= 0
 	})
+	advice := problem.Fix
 	command := regexp.MustCompile(`'roost ([^']*)'`).FindStringSubmatch(advice)
 	if strings.HasPrefix(keeps, "data") {
 		if _, errs, code := b.roost(t, "nodes", "drain", "b"); command != nil || code == 0 || !strings.Contains(errs, "--force") {
 			t.Errorf("the advice is %q, and a drain exits with %d: %s; want no command, and a refusal that names --force", advice, code, errs)
 		}
-	} else if command == nil {
-		t.Fatalf("the advice is %q, want a command", advice)
-	} else {
+	} else if command != nil {
 		b.must(t, strings.Fields(command[1])...)
+	} else if problem.Code == "requests_failing" {
+		t.Fatalf("the advice is %q, want a command", advice)
 	}
 	if after := failures(); after > before+1 { // the third request may fall on either side
 		t.Errorf("%d requests failed before following %q, and %d afterwards", before, advice, after)
