@@ -100,6 +100,14 @@ func (v *keepsVisitor) request(ctx context.Context, m *member, page string) *htt
 	return req
 }
 
+// awaitMoveKnown waits until a balancer has been told of the node that has served a conversation's last turn; see begin.
+func (v *keepsVisitor) awaitMoveKnown(m *member) {
+	path := v.path()
+	waittest.For(v.pool.site.t, fmt.Sprintf("%s knows where %s has moved", m.name, v.key), func() bool {
+		return len(path) == 0 || slices.Index(v.pool.where(m, v.key).Homes, core.NodeID(path[len(path)-1])) == 0
+	})
+}
+
 // get returns the node that serves a page. Only a room on a killed node may be refused, until the balancers agree on its new owner.
 func (v *keepsVisitor) get(m *member, page string) (node string, _ error) {
 	s := v.pool.site

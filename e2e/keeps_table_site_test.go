@@ -175,7 +175,11 @@ func (s *keepsSite) visitAll(balancers ...*member) {
 	s.forPools(func(p *keepsPool) {
 		for i, v := range p.visitors {
 			for j := range balancers {
-				v.visit(balancers[(i+j)%len(balancers)], "page")
+				m := balancers[(i+j)%len(balancers)]
+				if j > 0 && p.keeps == "conversations" && v.node == s.outOfService {
+					v.awaitMoveKnown(m)
+				}
+				v.visit(m, "page")
 			}
 		}
 	})
