@@ -66,15 +66,21 @@ func (b *Balancer) openLayouts(cfg *core.Config, stored []*core.Table, inherited
 	return nil
 }
 
+// holdPools reports departures in the log and in the status.
 func (b *Balancer) holdPools(departures []layout.Departure) {
 	var held []core.HeldPool
+	if before := b.layouts.held.Load(); before != nil {
+		held = *before
+	}
 	for _, d := range departures {
-		b.log.Error("the tenants of a pool are refused, because the file differs from the accepted one", "pool", string(d.Pool), "change", d.Text,
+		b.log.Error("requests of a pool's tenants are refused, because the file differs from the accepted one", "pool", string(d.Pool), "change", d.Text,
 			"fix", "correct the file, or confirm it with 'roost reload --remap'")
-		if len(held) == 0 || held[len(held)-1].Pool != d.Pool {
-			held = append(held, core.HeldPool{Pool: d.Pool})
+		i := slices.IndexFunc(held, func(p core.HeldPool) bool { return p.Pool == d.Pool })
+		if i < 0 {
+			i = len(held)
+			held = append(held, core.HeldPool{Pool: d.Pool, Partly: layout.OnlyRoutes(departures, d.Pool)})
 		}
-		held[len(held)-1].Changes = append(held[len(held)-1].Changes, d.Text)
+		held[i].Changes = append(held[i].Changes, d.Text)
 	}
 	b.layouts.held.Store(&held)
 }
@@ -85,7 +91,7 @@ func unfreezable(cfg *core.Config, tables layout.Tables) (mistakes []core.Mistak
 		if p := &cfg.Pools[i]; p.Intent.Frozen && !tables(p.ID).CanFreeze() {
 			mistakes = append(mistakes, poolMistake(cfg, p.ID, "moves", codeUnusable,
 				fmt.Sprintf("pool %s has rooms that move only when idle and are remembered for a day or more, which can lose stored data, and it has no stored table to freeze", p.ID),
-				"write keeps: data and shards in place of keeps and moves, or restore the state directory; if the nodes store nothing, write a remember below 24h"))
+				"if it has tenants, restore the state directory, or list them on a balancer that has the table; in a new pool, write keeps: data and tenants in place of keeps and moves; if the nodes store nothing, write a remember below 24h"))
 		}
 	}
 	return mistakes

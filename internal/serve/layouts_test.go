@@ -124,3 +124,14 @@ func TestOldRecipeForTenantsNeedsAStoredTable(t *testing.T) {
 		t.Errorf("after the mistakes, the table is %v, want %v", got.Digest, table.Digest)
 	}
 }
+
+func TestStartWithAFurtherRouteServesTheOtherTenants(t *testing.T) {
+	t.Parallel()
+	text := tenantFile(t)
+	start(t, text, testOptions{}).end()
+	lb := start(t, strings.Replace(text, "routes: [", `routes: [ { match: { path: "/t/docs/*" }, pool: site },`, 1), testOptions{})
+	lb.wantResponse("/t/acme", "a /t/acme")
+	lb.wantResponse("/t/docs/intro", "layout_changed")
+	lb.Remap(t.Context(), false)
+	lb.wantResponse("/t/docs/intro", "site /t/docs/intro")
+}

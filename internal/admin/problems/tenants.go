@@ -22,16 +22,18 @@ func (f *finder) directory(p *core.PoolStatus) {
 	}
 	d := p.Data.Directory
 	subject := poolSubject(p.ID, "")
-	const restore = "Restore the file, and only append to it. If it is right as it is, run 'roost reload --remap'; with --dry-run, that lists the tenants which change."
+	const restore = "Restore the file, and only append to it. If it is right as it is, run 'roost reload --remap'."
 	switch {
 	case d.Refused:
-		f.errorf("tenants_file_failed", subject, "The tenants of pool %s are refused, because %s", p.ID, d.Fault).fix(restore)
+		f.errorf("tenants_file_failed", subject, "The tenants of pool %s are refused, because %s", p.ID, d.Fault).
+			fix(restore + " An older file would send moved tenants back to their old copies.")
 	case d.Fault != "":
-		f.errorf("tenants_file_failed", subject, "Sign-ups and moves in pool %s do not apply, because %s", p.ID, d.Fault).fix(restore)
+		f.errorf("tenants_file_failed", subject, "Sign-ups and moves in pool %s do not apply, because %s", p.ID, d.Fault).
+			fix(restore + " With --dry-run, that lists the tenants which change.")
 	}
 	if len(d.Ignored) > 0 {
 		f.warnf("tenant_lines_ignored", subject, "Some lines of %s are ignored, and later ones still apply", d.File).
-			fix("Append the lines that were meant. Do not correct them in place.").Details = d.Ignored
+			fix("Follow the advice for each line by appending. Do not correct them in place.").Details = d.Ignored
 	}
 	if len(d.Overdue) > 0 {
 		var names []string

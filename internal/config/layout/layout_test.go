@@ -201,11 +201,34 @@ func TestHoldRefusesOnlyTheRequestsOfTenants(t *testing.T) {
 	}
 }
 
-func TestBalancersAgreeOnRoutesIfOneHasOnlyAdditions(t *testing.T) {
+func TestHoldForARouteServesTheRequestsThatKeepTheirKey(t *testing.T) {
+	t.Parallel()
+	old := parse(t, edit(t, "host: a.test", "host: [ a.test, b.test ]"))
+	accepted := layout.Of(old, nil)
+	docs := "  - { match: { host: a.test, path: /v2/docs/* }, pool: site }\n"
+	cfg := parse(t, edit(t, tenants, docs+tenants))
+	held := accepted.Hold(cfg, accepted.Departures(layout.Of(cfg, nil), nil, noTables))
+	snap := assemble(t, held)
+	for q, isServed := range map[layouttest.Request]bool{
+		{Method: "GET", Host: "a.test", Path: "/v2/acme"}:   true,
+		{Method: "GET", Host: "a.test", Path: "/v2/docs/x"}: false,
+		{Method: "GET", Host: "b.test", Path: "/v2/acme"}:   false,
+	} {
+		if got, _ := destination(snap, q); (got != "") != isServed {
+			t.Errorf("%v goes to %q, want it served: %t", q, got, isServed)
+		}
+	}
+	if got, want := held.TenantRoutes["tenants"], layout.EncodeRoutes(old)["tenants"]; got != want {
+		t.Errorf("the other balancers learn the routes %s, want %s", got, want)
+	}
+}
+
+func TestBalancersAgreeOnRoutesUnlessARequestHasTwoPlaces(t *testing.T) {
 	t.Parallel()
 	routesOf := func(text string) string { return layout.EncodeRoutes(parse(t, text))["tenants"] }
 	for text, want := range map[string]bool{
 		edit(t, "host: a.test", "host: [ b.test, a.test ]"): true,
+		edit(t, "host: a.test", "host: b.test"):             true,
 		edit(t, `":80" }`, `"10.0.9.9:80" }`):               true,
 		edit(t, "path[1]", "path[2]"):                       false,
 		edit(t, `"path[1]"`, `"path[1]", port: admin`):      false,

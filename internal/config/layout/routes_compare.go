@@ -213,6 +213,18 @@ func (l *list) changeTo(next *list) string {
 	return ""
 }
 
+// conflictWith is like changeTo, but ignores the requests that no route of next takes.
+func (l *list) conflictWith(next *list) string {
+	for i := range l.parts {
+		if old := &l.parts[i]; len(old.route.Keys) > 0 {
+			if taker, _ := l.follow(old, next); taker != nil {
+				return describeChange(old, taker)
+			}
+		}
+	}
+	return ""
+}
+
 func describeChange(old, taker *part) string {
 	if taker == nil {
 		return fmt.Sprintf("%v is removed, matches fewer requests, or has another pool or no key", old)
@@ -238,9 +250,9 @@ func portText(port string) string {
 	return "port " + port
 }
 
-// changeTo is like list.changeTo for all listeners. listeners has the addresses that exist beside those in next. If
+// changeTo applies compare to the lists of all listeners. listeners has the addresses that exist beside those in next. If
 // an address is gone, any listener may take its place.
-func (r Routes) changeTo(next Routes, listeners []string) string {
+func (r Routes) changeTo(next Routes, listeners []string, compare func(was, next *list) string) string {
 	for _, address := range slices.Sorted(maps.Keys(r)) {
 		successors := []string{address}
 		if next[address] == nil && len(next) > 0 && !slices.Contains(listeners, address) {
@@ -251,7 +263,7 @@ func (r Routes) changeTo(next Routes, listeners []string) string {
 			if reflect.DeepEqual(r[address], next[successor]) {
 				return true
 			}
-			change = listOf(r[address]).changeTo(listOf(next[successor]))
+			change = compare(listOf(r[address]), listOf(next[successor]))
 			return change == ""
 		}
 		if !slices.ContainsFunc(successors, isSafeAt) {

@@ -16,6 +16,7 @@ package tenants
 import (
 	"fmt"
 	"maps"
+	"slices"
 	"strconv"
 
 	"roost/internal/core"
@@ -43,11 +44,16 @@ type List struct {
 	Held  map[string]mono.Time // since when each held tenant is known to be held
 	// LastMove is the number of the last entry that is not a sign-up, or 0.
 	LastMove int
+
+	unheld map[string]core.NodeID // some tenants without an entry, whose line for another node was ignored
 }
+
+// maxUnheld limits List.unheld.
+const maxUnheld = 1000
 
 // NewList returns an empty list.
 func NewList(rules Rules) *List {
-	return &List{Rules: rules, Log: tenantlog.New(), Held: map[string]mono.Time{}}
+	return &List{Rules: rules, Log: tenantlog.New(), Held: map[string]mono.Time{}, unheld: map[string]core.NodeID{}}
 }
 
 // Refusal is why a line is ignored. Its Cause is "" for a valid line.
@@ -64,12 +70,16 @@ func (l *List) Add(tenant []byte, node core.NodeID, now mono.Time) Refusal {
 		return Refusal{}
 	}
 	if refusal := l.judge(tenant, was, node); refusal.Cause != "" {
+		if was == "" && node != core.HeldNode && len(l.unheld) < maxUnheld {
+			l.unheld[string(tenant)] = node
+		}
 		return refusal
 	}
 	if l.Log.Len() == MaxEntries || !l.Log.Append(tenant, string(node)) {
 		return Refusal{fmt.Sprintf("a file can have %s valid lines and %s nodes", human.Thousands(MaxEntries), human.Thousands(tenantlog.MaxNodes)),
-			"keep only the last line of each tenant, and run 'roost reload --remap'"}
+			"keep only the last line of each tenant, with the hold before it if there is one, and run 'roost reload --remap'"}
 	}
+	delete(l.unheld, string(tenant))
 	switch {
 	case node == core.HeldNode:
 		l.Held[string(tenant)] = now
@@ -83,7 +93,7 @@ func (l *List) Add(tenant []byte, node core.NodeID, now mono.Time) Refusal {
 
 // judge applies rules 2 and 3 to a tenant whose last entry has the node was, or which has none.
 func (l *List) judge(tenant []byte, was, node core.NodeID) Refusal {
-	const holdFirst = "to move it, hold it first"
+	const holdFirst = "to move it, hold it first, and copy its data during that hold; an earlier copy may lack writes"
 	if was == "" {
 		was = l.Rules.Pins[string(tenant)]
 	}
@@ -97,6 +107,15 @@ func (l *List) judge(tenant []byte, was, node core.NodeID) Refusal {
 		return Refusal{strconv.Quote(string(tenant)) + " may have data on its shard, and is not held", holdFirst}
 	}
 	return Refusal{}
+}
+
+// FirstUnheld returns a tenant that stays with its pin or its shard, because its only lines lack a hold.
+func (l *List) FirstUnheld() (tenant string, node core.NodeID, ok bool) {
+	if len(l.unheld) == 0 {
+		return "", "", false
+	}
+	tenant = slices.Min(slices.Collect(maps.Keys(l.unheld)))
+	return tenant, l.unheld[tenant], true
 }
 
 // Last returns a tenant's last entry. Its Version is 0 if there is none.

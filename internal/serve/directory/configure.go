@@ -93,12 +93,18 @@ type Plan struct {
 	Departures []layout.Departure
 	// Unreadable has the files that cannot be read, in the same form.
 	Unreadable []layout.Departure
+	// Unheld has those of Departures that ignore all lines of a tenant which has a node without them. A move may have lost
+	// its hold when the file was shortened, so they cannot be confirmed.
+	Unheld []layout.Departure
 	// IsConfirmed makes Commit accept the departures. It also drops the claims of the balancers that are gone.
 	IsConfirmed bool
 
 	pools map[core.PoolID]*planned
 	held  []core.PoolID // the pools whose layouts await a confirmation
 }
+
+// Holds reports whether the plan leaves a pool's file unread, because the pool's layout awaits a confirmation.
+func (p *Plan) Holds(id core.PoolID) bool { return slices.Contains(p.held, id) }
 
 type planned struct {
 	settings tenantfile.Settings
@@ -158,6 +164,10 @@ func (k *Keeper) prepare(plan *Plan, id core.PoolID, next *planned) {
 			text += describeChanges(p.list, next.reader.List)
 		}
 		plan.Departures = append(plan.Departures, layout.Departure{Pool: id, Setting: "tenants", Text: text})
+		if tenant, node, ok := next.reader.List.FirstUnheld(); ok {
+			text := fmt.Sprintf("the tenants file of pool %s is rewritten, and its line that gives %q node %s is ignored, because no hold comes before it", id, tenant, node)
+			plan.Unheld = append(plan.Unheld, layout.Departure{Pool: id, Setting: "tenants", Text: text})
+		}
 	}
 }
 
