@@ -22,7 +22,7 @@ func (p *poolDraft) fallbackSetting(d *decoder) setting {
 			p.fallback = v
 			s.Fallback = core.PoolID(text)
 		}
-	}, doc: "What happens while no node is healthy. By default the unhealthy ones are used, because the health check may be wrong, but one that responds to its check with a 5xx gets only GET and HEAD. With `try`, it gets all requests. `refuse` answers 503 or closes the connection. A pool's name sends new requests and connections there; they stay until they end. If a failed check means the wrong node, such as a read-only replica, set `health.must_pass`."}
+	}, doc: "What happens while no node is healthy. By default the unhealthy ones are used, because the health check may be wrong, but a possible standby gets only GET and HEAD. That is a node which responds to its check with a 5xx, and was not among the last healthy ones. With `try`, it gets all requests. `refuse` answers 503 or closes the connection. A pool's name sends new requests and connections there; they stay until they end. If a failed check means the wrong node, such as a read-only replica, set `health.must_pass`."}
 }
 
 // checkFallbacks checks that each fallback pool can serve the routes of the pool that names it.

@@ -5,6 +5,7 @@ import (
 	"hash/fnv"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"roost/internal/core"
@@ -308,12 +309,24 @@ func (w *World) probeTargets() []core.Target {
 	for _, p := range w.pools {
 		for _, n := range p.nodes {
 			if w.isProbed(p, n) {
-				targets = append(targets, core.Target{Pool: p.conf.ID, Node: n.conf.ID, Addr: n.probedAddr(p), Settings: p.conf.Health, StartedAt: n.startedAt,
+				targets = append(targets, core.Target{Pool: p.conf.ID, Node: n.conf.ID, Addr: n.probedAddr(p), Settings: p.probeSettings(n), StartedAt: n.startedAt,
 					OtherAddrs: p.otherAddrs(n), Urgent: p.asksStores()})
 			}
 		}
 	}
 	return targets
+}
+
+// probeSettings returns the pool's check for a node. One of the addresses of a host name is asked for that name, because a
+// server may choose its site by the Host.
+func (p *pool) probeSettings(n *node) core.HealthSettings {
+	settings := p.conf.Health
+	for _, source := range n.conf.Sources {
+		if name, ok := strings.CutPrefix(source.Kind, core.HostScheme+":"); ok && settings.Host == "" {
+			settings.Host = name
+		}
+	}
+	return settings
 }
 
 func (w *World) isProbed(p *pool, n *node) bool {

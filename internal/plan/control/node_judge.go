@@ -26,6 +26,12 @@ func (w *World) judgeProbe(now mono.Time, r *core.ProbeResult) {
 	failedBefore := n.checkFailure
 	awaited := p.awaitsCheck(n)
 	n.noteCheck(now, r, checkRules{settings: p.healthSettings(n), checksTraffic: p.checksTraffic(n), hasOwners: p.hasOwners()})
+	if r.OK && n.health.State == core.Healthy {
+		p.healthyCheckAt = now
+	}
+	if !r.Declined {
+		n.live.WritesFrom.Store(0)
+	}
 	// With must_pass, a node that is still being checked here may have clients in an older process.
 	mayHaveClients := before.State == core.Healthy || (before.State == core.Checking && p.conf.Health.MustPass)
 	if !r.OK && mayHaveClients {

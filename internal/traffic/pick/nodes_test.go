@@ -314,6 +314,13 @@ func TestNodeThatDeclinesItsCheckIsTriedOnlyForReads(t *testing.T) {
 	}
 }
 
+func TestWriteWaitsForTheFirstCheckOfItsNode(t *testing.T) {
+	p := pool(t, shared, 1)
+	p.Nodes[0].Live.WritesFrom.Store(now + 1)
+	begin(t, p, key("k"), &pick.Request{OnlyReads: true}, 0, core.WhyHome)
+	refused(t, p, key("k"), &pick.Request{}, core.IssuerAway)
+}
+
 func TestPinnedOrUnspreadKeyHasNoSpread(t *testing.T) {
 	for name, change := range map[string]func(*core.PoolView, *core.Key){
 		"pinned":    func(p *core.PoolView, k *core.Key) { with(p, k, core.Pin, 0) },

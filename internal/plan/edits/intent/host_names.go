@@ -1,7 +1,6 @@
 package intent
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -10,7 +9,7 @@ import (
 
 // replaceHostNames removes each node whose host name is also listed as its addresses; see core.Pool.HostNames. Those
 // get the node's settings.
-func (m *merger) replaceHostNames(offers []listedNode) []listedNode {
+func replaceHostNames(offers []listedNode) []listedNode {
 	byName := map[string][]*listedNode{}
 	for i := range offers {
 		if o := &offers[i]; len(o.Sources) > 0 {
@@ -32,9 +31,6 @@ func (m *merger) replaceHostNames(offers []listedNode) []listedNode {
 			o.Zone = named.Zone
 			o.Ports = named.Ports
 			o.Holds = slices.Concat(o.Holds, named.Holds)
-		}
-		if len(m.pool.Intent.Nodes) == 1 && named.inConfig { // a server may choose its site by the Host
-			m.pool.Health.Host = cmp.Or(m.pool.Health.Host, named.Addr)
 		}
 	}
 	return slices.DeleteFunc(offers, isReplaced)
