@@ -1,6 +1,8 @@
 package config
 
 import (
+	"maps"
+	"net/url"
 	"strings"
 	"time"
 
@@ -69,9 +71,21 @@ func (d *decoder) lookupFile(v value) *core.Lookup {
 	d.digest.Write(text)
 	var mistakes []groupsError
 	l.Groups, mistakes = parseGroups(text)
+	addDecodedIDs(l.Groups)
 	for _, m := range mistakes {
 		delete(d.wrong, v.n) // report every error, not just the first
 		d.fail(v, CodeFile, m.fix, "%s:%d: %s", name, m.line, m.what)
 	}
 	return l
+}
+
+// addDecodedIDs lets an ID with percent escapes also match a key that is decoded, as a segment of the path is.
+func addDecodedIDs(groups map[string]string) {
+	decoded := map[string]string{}
+	for id, group := range groups {
+		if plain, err := url.PathUnescape(id); err == nil && plain != id && groups[plain] == "" {
+			decoded[plain] = max(decoded[plain], group) // the same on every balancer, if two spellings disagree
+		}
+	}
+	maps.Copy(groups, decoded)
 }

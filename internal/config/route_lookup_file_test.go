@@ -35,6 +35,14 @@ func TestGroupFilesAreReadInCommonFormats(t *testing.T) {
 	}
 }
 
+func TestEscapedIDsAlsoMatchDecodedKeys(t *testing.T) {
+	groups := map[string]string{"ann%40x": "a", "bob%40x": "b", "bob@x": "c", "50%": "d"}
+	addDecodedIDs(groups)
+	if want := (map[string]string{"ann%40x": "a", "ann@x": "a", "bob%40x": "b", "bob@x": "c", "50%": "d"}); !maps.Equal(groups, want) {
+		t.Errorf("groups = %q, want %q", groups, want)
+	}
+}
+
 func TestGroupFileErrorsHaveLineNumbers(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                                    "1: the file is empty",
