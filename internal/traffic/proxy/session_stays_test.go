@@ -69,6 +69,10 @@ func TestConnectionStaysOnItsBusyHomeInAGuessedCache(t *testing.T) {
 		if stays := s.x.Attempt.Node == home; stays != keepsConnections {
 			t.Errorf("with KeepsConnections: %t, a WebSocket stays at home: %t", keepsConnections, stays)
 		}
+		s.begin("", "Accept: text/event-stream")
+		if stays := s.x.Attempt.Node == home; stays != keepsConnections {
+			t.Errorf("with KeepsConnections: %t, an event stream stays at home: %t", keepsConnections, stays)
+		}
 	}
 }
 

@@ -46,3 +46,13 @@ func (x *Exchange) AppendStreamEnd(dst []byte) []byte {
 	}
 	return x.ResBody.appendEnd(dst)
 }
+
+// asksForEvents reports whether the request subscribes to an event stream, as a browser's EventSource does.
+func (x *Exchange) asksForEvents() bool {
+	for i := 0; x.method == h1.GET && x.head != nil && i < len(x.head.Fields); i++ {
+		if f := &x.head.Fields[i]; f.ID == h1.Other && equalFold(f.Name.In(x.text), "accept") {
+			return strings.Contains(f.Value.In(x.text), "text/event-stream")
+		}
+	}
+	return false
+}
