@@ -172,7 +172,6 @@ func TestRouteWithoutAKeyInAPoolWithWrittenKeeps(t *testing.T) {
 		{`{ key: "header:X-Id" }`, "sessions", "header:X-Id", 0},
 		{`{ key: "path[0]" }`, "sessions", "", 1},
 		{`{ key: "header:X-Id" }`, "conversations", "header:X-Id", 0},
-		{`{ key: none }`, "sessions", "path", 1},
 		{`{ key: "cookie:id" }`, "cache", "path", 0},
 		{`{ key: "cookie:id" }`, "rooms", "cookie:id", 0},
 		{`{ key: "json:room" }`, "rooms", "path", 1},

@@ -9,7 +9,6 @@ import (
 
 func TestKeysThatGiveNoAffinityGetAWarning(t *testing.T) {
 	for _, c := range []struct{ routes, pool, want string }{
-		{"{ name: all }", "keeps: sessions", "each path is a session"},
 		{"{ key: path }", "keeps: sessions", ""},
 		{"{ name: all }", "keeps: rooms", ""},
 		{`{ match: { path: /ws/* } }, { key: "json:room" }`, "keeps: rooms", "miss the rooms"},
@@ -20,6 +19,13 @@ func TestKeysThatGiveNoAffinityGetAWarning(t *testing.T) {
 		if cfg == nil || len(diags) != min(len(c.want), 1) || !strings.Contains(fmt.Sprint(diags), c.want) {
 			t.Errorf("%s with %s: diagnostics %v, want the warning %q", c.routes, c.pool, diags, c.want)
 		}
+	}
+}
+
+func TestSessionsWithoutAnyKeyAreRefused(t *testing.T) {
+	cfg, diags := parse("roost.yaml", []byte(fileWith("{ name: all }", "keeps: sessions")), testSystem(t))
+	if cfg != nil || !strings.Contains(fmt.Sprint(diags), "each path is a session") {
+		t.Errorf("diagnostics %v, want an error that asks for a key", diags)
 	}
 }
 
