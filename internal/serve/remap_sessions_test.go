@@ -15,15 +15,17 @@ pools: { app: { nodes: [ "a=127.0.0.1:1", "b=127.0.0.1:2" ], health: { probe: no
 
 func TestReloadThatMovesSessionsNeedsRemap(t *testing.T) {
 	balanced := strings.Replace(loneSessions, "health:", "placement: balanced, health:", 1)
+	byName := strings.Replace(loneSessions, "health:", "placement: by_name, health:", 1)
 	cache := strings.Replace(loneSessions, "health:", "keeps: cache, health:", 1)
 	for _, c := range []struct {
 		name, file, old, new string
 		byName, isRefused    bool
 	}{
-		{"the pool's name", loneSessions, "app:", "shop:", true, true},
-		{"a written placement", loneSessions, "health:", "placement: balanced, health:", true, true},
-		{"the placement in effect", loneSessions, "health:", "placement: by_name, health:", true, false},
-		{"the cluster of a table by name", loneSessions, "one", "two", true, false},
+		{"the pool's name", loneSessions, "app:", "shop:", false, true},
+		{"a written placement", loneSessions, "health:", "placement: by_name, health:", false, true},
+		{"the placement in effect", loneSessions, "health:", "placement: balanced, health:", false, false},
+		{"rooms in place of a guess", loneSessions, "health:", "keeps: rooms, health:", false, false},
+		{"the cluster of a table by name", byName, "one", "two", true, false},
 		{"the cluster of a balanced table", balanced, "one", "two", false, true},
 		{"no placement for a stored table", balanced, "placement: balanced, ", "", false, false},
 		{"the cluster of a cache", cache, "one", "two", false, false},

@@ -123,7 +123,7 @@ pools:
   fn: { nodes: [ a=127.0.0.1:1, b=127.0.0.1:2 ], pins: { k: { nodes: [ a ] } }, health: { probe: /up }, limits: { in_flight: 7 } }
   web: { nodes: [ 127.0.0.1:3 ], keeps: rooms, homes: 1, retry: { tries: 2 } }
 `
-	if got, want := ClusterDigest(parse(t, text)).String(), "1e364be134a4"; got != want {
+	if got, want := ClusterDigest(parse(t, text)).String(), "1008470a3d03"; got != want {
 		t.Errorf("ClusterDigest = %s, want %s", got, want)
 	}
 }
@@ -169,7 +169,7 @@ func TestDrainAndRemovalOfANode(t *testing.T) {
 		{"sessions", `"dns:app.test:80"`, "", "nodes from dns:app.test:80: removed, which ends any sessions there"},
 		{"cache", serving, "", "node b: removed"},
 	} {
-		const file = "pools: { p: { keeps: %s, nodes: [ a=127.0.0.1:1, %s ] } }"
+		const file = "routes: [ { key: path } ]\npools: { p: { keeps: %s, nodes: [ a=127.0.0.1:1, %s ] } }"
 		was := parse(t, fmt.Sprintf(file, c.keeps, c.was))
 		now := parse(t, fmt.Sprintf(file, c.keeps, c.now))
 		if got := Between(was, now); !slices.Equal(got, []string{"pool p: " + c.want}) {

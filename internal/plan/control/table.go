@@ -78,25 +78,12 @@ func (w *World) planTables(now mono.Time, cluster string, pools []core.Pool, own
 
 // hashOf returns the hash of a pool's tables, which also selects their placement.
 func (w *World) hashOf(conf *core.Pool, clusterHash core.Hash) core.Hash {
-	last := w.cluster.tables[conf.ID]
-	if plan := w.plans[conf.ID]; last == nil && plan != nil {
-		last = plan.table
-	}
 	switch {
 	case conf.Intent.Frozen && w.frozenTable(conf.ID) != nil:
 		return w.frozenTable(conf.ID).Hash
 	case conf.KeepsData():
 		return core.ShardHash()
 	case conf.Intent.ByName:
-		return core.ByNameHash()
-	case !conf.Intent.KeepsPlacement:
-	case last != nil && last.Hash == core.ByNameHash():
-		return last.Hash
-	case last == nil && w.isUpgrade && w.cfg == nil: // the store has no tables, but the pool is not new
-		if slices.Contains(w.inheritedByName, conf.ID) {
-			return core.ByNameHash()
-		}
-	case last == nil && conf.BeginsByTable && w.cluster.self.ID == "": // so that it agrees with other lone balancers
 		return core.ByNameHash()
 	}
 	return clusterHash
@@ -153,12 +140,13 @@ type tableBase struct {
 	ofAgents    []core.NodeID // listed by agents that only peers know
 	handover    *place.Handover
 	due         bool // a reservation or vacancy has ended
+	isLone      bool // the balancer is in no cluster
 	removedAt   map[core.NodeID]mono.Time
 }
 
 func (w *World) tableBase(now mono.Time, id core.PoolID, hash core.Hash) tableBase {
 	b := tableBase{hash: hash, current: w.cluster.tables[id], unconfirmed: !w.cluster.allVotersListed(),
-		ofAgents: w.cluster.nodesOfUnknownAgents(id)}
+		ofAgents: w.cluster.nodesOfUnknownAgents(id), isLone: w.cluster.self.ID == ""}
 	if last := w.plans[id]; last != nil {
 		b.last = *last
 	}
@@ -200,7 +188,9 @@ func (b *tableBase) plan(ws *place.Workspace, conf *core.Pool) (*plan, error) {
 	if b.repeatsLast(&want) { // skip the build, which is slow and would delay probe results
 		return &plan{want, b.prev}, nil
 	}
-	t, err := ws.Build(b.prev, b.input(conf.ID, &want))
+	in := b.input(conf.ID, &want)
+	in.Afresh = conf.BeginsByTable && b.isLone // so that it agrees with other lone balancers
+	t, err := ws.Build(b.prev, in)
 	if err == nil && b.groups != nil {
 		t = b.groups.keepGroups(t)
 	}

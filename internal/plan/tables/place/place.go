@@ -5,7 +5,7 @@
 // more than its share of slots plus a small tolerance.
 //
 // Only a first table is a function of the nodes alone. Each later table also depends on the
-// previous one, so balancers must copy tables instead of computing their own.
+// previous one, so balancers must copy tables instead of computing their own, unless they use [Input.Afresh].
 //
 // The tolerance is 2 % in a first table, where no key is warm yet. Later tables allow 5 % and one slot,
 // because each correction moves keys. A few slots therefore miss their top-ranked node, and a key's home
@@ -40,6 +40,7 @@ type Input struct {
 	Frozen   bool          // the previous table, whose Holders must be Shards, gives the homes (frozen.go)
 
 	Handover  *Handover // may be nil; ignored in a pool with owners, whose groups move in steps
+	Afresh    bool      // the table depends only on its nodes, if the previous one did (afresh.go)
 	KeepSlots bool      // no slot moves unless a node's weight has changed
 	PeakNodes int       // the table has enough slots for at least this many nodes
 
@@ -176,6 +177,8 @@ func (ws *Workspace) build(prev *core.Table, in *Input) (*core.Table, error) {
 		pins = d.rankPins(t, pins)
 	case prev == nil || prev.Hash != in.Hash:
 		d.buildFirst()
+	case staysAfresh(prev, t, in, changed):
+		d.buildAfresh()
 	case !d.inherit(prev, changed):
 		d.buildFirst()
 	case len(changed) > 0, !in.KeepSlots && (in.Policy.Owner == core.Shared || reopens(prev, t)):
