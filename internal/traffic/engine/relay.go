@@ -113,7 +113,7 @@ func (e *Engine) connectRelay(way *core.RelayPath, limit time.Duration) (*bridge
 // recentlyReturned reports whether a connection that the dial could use was recently returned to
 // the pool.
 func (l *loop) recentlyReturned(d *dialing) bool {
-	return d.reuses() && !d.http2 && !d.attempt.Fresh && d.conns.lastPut != 0 && l.now.Sub(d.conns.lastPut) < relayReuse
+	return d.reuses() && !d.http2 && !d.attempt.Fresh && !d.exchange.needsOwnConn() && d.conns.lastPut != 0 && l.now.Sub(d.conns.lastPut) < relayReuse
 }
 
 func (l *loop) relayDone(p *relayPeer, pending pendingDial, b *bridge, err error) {
