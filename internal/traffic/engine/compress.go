@@ -332,7 +332,9 @@ func (l *loop) writePiece(c *compression) bool {
 	l.keepWriteBuf(out)
 	c.ex.Record.BytesOut += int64(len(c.Piece.B))
 	l.freeBuffer(&c.Piece)
-	if c.Last {
+	if c.Last && c.ex.withholdsEnd() {
+		out = l.withholdEnd(c.ex, out)
+	} else if c.Last {
 		return l.writeBatched(c.ex.client, out, nil) == 0
 	}
 	return l.write(c.ex.client, out, nil) == 0

@@ -169,7 +169,7 @@ func (l *loop) spliceResponse(ex *exchange) bool {
 	client := ex.client
 	node := ex.node
 	body := &ex.ResBody
-	if !worthSplicing(body, node, client) {
+	if !worthSplicing(body, node, client) || ex.withholdsEnd() {
 		return false
 	}
 	for range readBudget {

@@ -13,8 +13,8 @@ import (
 // would get only the start of the body. A short success therefore waits until the upload ends. It becomes an error if the
 // ordinary timeout for a body expires first: the listener's if the client pauses, and the pool's if the node does.
 //
-// Any other success is forwarded at once, and the upload outlasts it. That is only second best, because many clients
-// stop sending once they have a response.
+// Any other success is forwarded at once, and the upload outlasts it. Many clients stop sending once they have a whole
+// response, so its last bytes wait for the upload. If a timeout expires first, the client gets a truncated response.
 
 // earlyResponse is the state of a response head that has arrived during the upload.
 type earlyResponse uint8
@@ -24,7 +24,7 @@ const (
 	responseHeld
 	responseDue // the wait is over, and readResponse has yet to run
 	responseResumed
-	responseEnded // a success has been forwarded in full, and the upload goes on
+	responseEnded // a success has been read in full, and the upload goes on
 )
 
 // maxRedirectHold is how long a redirect waits. Most lead to a login, so the upload is in vain.
@@ -103,11 +103,50 @@ func (ex *exchange) holdsRedirect() bool {
 	return ex.upload.early == responseHeld && ex.res.Status >= 300
 }
 
-// endResponse is called when the last byte of a response has been forwarded. It ends the attempt, unless the upload
+// uploadOutlastsResponse reports whether the upload would go on if the response ended now.
+func (ex *exchange) uploadOutlastsResponse() bool {
+	isSuccess := ex.res.Status < 300 && !ex.GRPC() // the end of a gRPC response ends the call
+	return ex.node != nil && ex.isUploading() && isSuccess && !ex.node.hasEnded()
+}
+
+// withholdsEnd reports whether the last bytes of the response must wait for the upload.
+func (ex *exchange) withholdsEnd() bool {
+	return ex.uploadOutlastsResponse() && !ex.MayBeInteractive(&ex.res)
+}
+
+// withholdEnd takes the last output of a response. It keeps the bytes that complete the response, and returns the others.
+// It splits no head or line, as h2.Sender requires.
+func (l *loop) withholdEnd(ex *exchange, out []byte) []byte {
+	var at int // a response without a body is all head
+	switch {
+	case ex.ResBody.Chunked:
+		at = len(out) - len("\r\n")
+	case ex.ResBody.Bytes > 0:
+		at = len(out) - 1
+	}
+	end := l.buffers.Get(len(out) - at)
+	end.B = append(end.B, out[at:]...)
+	ex.upload.responseEnd = end
+	return out[:at]
+}
+
+// releaseEnd sends the bytes that withholdEnd has kept, if there are any.
+func (l *loop) releaseEnd(ex *exchange) {
+	u := &ex.upload
+	if u.responseEnd == nil {
+		return
+	}
+	if l.write(ex.client, u.responseEnd.B, nil) != 0 {
+		ex.Record.Aborted = true
+		ex.Close = true
+	}
+	l.freeBuffer(&u.responseEnd)
+}
+
+// endResponse is called when the last byte of a response has been read. It ends the attempt, unless the upload
 // goes on. Like endAttempt, it always returns false, because there is no more to read.
 func (l *loop) endResponse(ex *exchange, reuse bool) bool {
-	isSuccess := ex.res.Status < 300 && !ex.GRPC() // the end of a gRPC response ends the call
-	if !isSuccess || !ex.isUploading() || ex.node.hasEnded() {
+	if !ex.uploadOutlastsResponse() {
 		return l.endAttempt(ex, core.StageDone, core.NoFault, nil, reuse)
 	}
 	ex.upload.early = responseEnded

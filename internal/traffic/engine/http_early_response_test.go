@@ -242,8 +242,8 @@ func (s *sessionLoop) respondAtLength(t *testing.T, status int) earlyExchange {
 	body := strings.Repeat("x", 20_000)
 	s.node(0).receive(fmt.Appendf(nil, "HTTP/1.1 %d Early\r\nContent-Length: %d\r\n\r\n%s", status, len(body), body))
 	s.settle()
-	if got := replyOn(client); got != (reply{status, body, true}) {
-		t.Fatalf("the client received a %d with %d bytes, want the whole response at once", got.status, len(got.body))
+	if got := replyOn(client); got.status != status || len(got.body) < len(body)-1 {
+		t.Fatalf("the client received a %d with %d bytes, want the response at once", got.status, len(got.body))
 	}
 	return earlyExchange{s, client, s.node(0)}
 }
@@ -269,12 +269,12 @@ func TestUploadAfterALongResponseEnds(t *testing.T) {
 		status    int
 		meanwhile func(earlyExchange)
 		wait      time.Duration
-		want      core.Fault
+		want      core.Fault // with a fault, the response must be truncated
 	}{
 		"it is no success": {413, func(earlyExchange) {}, 0, core.NoFault},
 		"the node resets":  {202, func(e earlyExchange) { e.node.receiveReset() }, 0, core.NoFault},
 		"the node reads no more": {202, func(e earlyExchange) { e.client.receive(bytes.Repeat([]byte("~"), earlyBodySize/2)) },
-			nodePauseLimit + time.Second, core.NoFault},
+			nodePauseLimit + time.Second, core.FaultTimeout},
 		"the client sends no more": {202, func(earlyExchange) {}, clientPauseLimit + time.Second, core.FaultClientSlow},
 	} {
 		e := newEarlyLoop(t).respondAtLength(t, c.status)
@@ -284,5 +284,79 @@ func TestUploadAfterALongResponseEnds(t *testing.T) {
 		if len(e.records) != 1 || e.last().Fault != c.want || !e.node.closed {
 			t.Errorf("%s: the node's connection is closed: %v; records = %+v; want one with the fault %v", name, e.node.closed, e.records, c.want)
 		}
+		if got := replyOn(e.client); got.complete != (c.want == core.NoFault) {
+			t.Errorf("%s: the response is complete: %v, with the fault %v", name, got.complete, c.want)
+		}
 	}
+}
+
+func TestLongSuccessIsCompleteOnlyAfterItsUpload(t *testing.T) {
+	body := strings.Repeat("x", 3*minSplice)
+	sized := fmt.Sprintf("Content-Length: %d\r\n\r\n%s", len(body), body)
+	chunked := fmt.Sprintf("Transfer-Encoding: chunked\r\n\r\n%x\r\n%s\r\n0\r\n\r\n", len(body), body)
+	for name, c := range map[string]struct{ start, rest, response string }{
+		"both have a length": {"Content-Length: 2\r\n\r\n~", "~", sized},
+		"chunked response":   {"Content-Length: 2\r\n\r\n~", "~", chunked},
+		"chunked request":    {"Transfer-Encoding: chunked\r\n\r\n1\r\n~\r\n", "1\r\n~\r\n0\r\n\r\n", sized},
+	} {
+		s := newEarlyLoop(t)
+		client := s.send(1<<20, "POST /k HTTP/1.1\r\nHost: h\r\n"+c.start)
+		node := s.node(0)
+		node.receive([]byte("HTTP/1.1 202 Early\r\n" + c.response))
+		s.settle()
+		if got := replyOn(client); got.complete || len(got.body) < len(body)-1 {
+			t.Errorf("%s: during the upload, the client has %d bytes, complete: %v; want all but the end", name, len(got.body), got.complete)
+		}
+		client.receive([]byte(c.rest))
+		s.settle()
+		if n, got := bytes.Count(node.out, []byte("~")), replyOn(client); n != 2 || got != (reply{202, body, true}) {
+			t.Errorf("%s: the node received %d bytes, and the client %d, complete: %v; want both bodies", name, n, len(got.body), got.complete)
+		}
+	}
+}
+
+func TestInteractiveResponseEndsDuringItsUpload(t *testing.T) {
+	for _, nodeResets := range []bool{false, true} {
+		s := newEarlyLoop(t)
+		client := s.send(1<<20, "POST /k HTTP/1.1\r\nHost: h\r\nTransfer-Encoding: chunked\r\n\r\n1\r\n~\r\n")
+		node := s.node(0)
+		for _, part := range []string{"HTTP/1.1 200 OK\r\nTransfer-Encoding: chunked\r\n\r\n", "2\r\nok\r\n0\r\n\r\n"} {
+			node.receive([]byte(part))
+			s.settle()
+		}
+		if replyOn(client) != (reply{200, "ok", true}) || bytes.Contains(client.out, []byte("Connection: close")) {
+			t.Fatalf("the client received %q, want a complete response that keeps the connection", client.out)
+		}
+		if nodeResets {
+			node.receiveReset()
+			s.settle()
+		}
+		client.receive([]byte("0\r\n\r\n"))
+		s.settle()
+		s.pass(lingerFor + time.Second)
+		if client.closed != nodeResets || len(s.records) != 1 {
+			t.Errorf("the node resets: %v; the client's connection is closed: %v, after %d requests", nodeResets, client.closed, len(s.records))
+		}
+	}
+}
+
+func TestLongSuccessToAnHTTP2ClientEndsWithItsUpload(t *testing.T) {
+	body := strings.Repeat("x", 20_000)
+	inVersions(t, func(*setup) {}, nil, func(t *testing.T, s versionLoop) {
+		if !s.h2Clients {
+			return
+		}
+		st := s.connect(windowOf(1 << 20)).open().head(false, ":method", "POST", ":scheme", "http", ":authority", "h", ":path", "/k", "content-length", "1")
+		s.settle()
+		s.respond("/k", len(body), body)
+		if st.ended || st.field("content-length") == fmt.Sprint(len(st.body)) {
+			t.Fatalf("during the upload, the client has a complete response of %d bytes", len(st.body))
+		}
+		st.unsent = []byte("~")
+		st.ends = true
+		s.settle()
+		if !st.ended || string(st.body) != body {
+			t.Errorf("after the upload, the client has %d bytes, ended: %v; want the whole response", len(st.body), st.ended)
+		}
+	})
 }

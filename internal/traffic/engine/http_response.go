@@ -219,10 +219,15 @@ func (l *loop) forwardResponse(ex *exchange, out, b []byte, end bool) bool {
 	if len(out)+len(plain) > 0 {
 		ex.Answered = true
 		var errno syscall.Errno
-		if body.Body.Done() {
-			errno = l.writeBatched(client, out, plain)
-		} else {
+		switch {
+		case !body.Body.Done():
 			errno = l.write(client, out, plain)
+		case ex.withholdsEnd():
+			out = append(out, plain...)
+			l.keepWriteBuf(out)
+			errno = l.write(client, l.withholdEnd(ex, out), nil)
+		default:
+			errno = l.writeBatched(client, out, plain)
 		}
 		if errno != 0 {
 			return l.failAttempt(ex, core.StageBody, core.FaultClientGone, errno)

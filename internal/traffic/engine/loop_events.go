@@ -168,6 +168,8 @@ func (l *loop) nodeTimeout(ex *exchange) {
 		l.holdTimeout(ex)
 	case ex.node.writeBlocked() && ex.phase == phaseResponseHead: // nodeWriteTimeout includes the time for the head
 		l.failAttempt(ex, core.StageHead, core.FaultTimeout, errHeadTimeout)
+	case ex.node.writeBlocked() && u.responseEnd != nil:
+		l.failAttempt(ex, core.StageBody, core.FaultTimeout, errUploadUnread)
 	case ex.node.writeBlocked():
 		l.stopUpload(ex) // the response may go on
 	case ex.client.writeBlocked(): // the client is slow, not the node
