@@ -57,15 +57,26 @@ pools: { app: { nodes: %q } }
 `, nodeList(echoes(t, 2)...)))
 	client := newClient(t, false)
 	for _, c := range []struct {
-		encoding, body string
-		want           int
+		contentType, encoding, body string
+		want                        int
 	}{
-		{"identity", `{"id":"a"}`, 200},
-		{"identity", `{"other":"a"}`, 200},
-		{"gzip", "\x1f\x8b", 415},
-		{"identity", `{"data":"` + strings.Repeat("x", 32<<20) + `","id":"a"}`, 413},
+		{"", "identity", `{"id":"a"}`, 200},
+		{"", "identity", `{"other":"a"}`, 200},
+		{"", "gzip", "\x1f\x8b", 415},
+		{"application/vnd.api+JSON", "gzip", "\x1f\x8b", 415},
+		{"application/json; charset=utf-16le", "", "{\x00}\x00", 415},
+		{"", "identity", `{"data":"` + strings.Repeat("x", 32<<20) + `","id":"a"}`, 413},
+
+		// These bodies cannot hide a key.
+		{"application/json; charset=windows-1252", "", `{"other":"a"}`, 200},
+		{"text/csv; charset=windows-1252", "", "a,b", 200},
+		{"text/csv; name=a.json", "gzip", "\x1f\x8b", 200},
+		{"image/png; charset=binary", "", "\x89PNG", 200},
+		{"", "aws-chunked", "0\r\n\r\n", 200},
+		{"application/json", "", `["` + strings.Repeat("x", 32<<20) + `"]`, 200},
 	} {
 		req, _ := http.NewRequest(http.MethodPost, b.url("/"), bytes.NewBufferString(c.body))
+		req.Header.Set("Content-Type", c.contentType)
 		req.Header.Set("Content-Encoding", c.encoding)
 		resp, err := client.Do(req)
 		if err != nil {
@@ -73,7 +84,7 @@ pools: { app: { nodes: %q } }
 		}
 		resp.Body.Close()
 		if resp.StatusCode != c.want {
-			t.Errorf("POST of %d bytes with the encoding %s = %d, want %d", len(c.body), c.encoding, resp.StatusCode, c.want)
+			t.Errorf("POST of %d bytes with the type %q and the encoding %q = %d, want %d", len(c.body), c.contentType, c.encoding, resp.StatusCode, c.want)
 		}
 	}
 }

@@ -147,7 +147,7 @@ func (b *BodyScan) End() {
 	}
 }
 
-// Fault returns the reason why the body cannot select a route, as soon as the scan has found a reason.
+// Fault returns the reason why the scan has stopped early, as soon as there is one. Such a body cannot select a route.
 func (b *BodyScan) Fault() BodyFault { return b.scan.fault }
 
 // Open returns the number of parts that the rest of the body may still yield.

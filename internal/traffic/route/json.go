@@ -26,7 +26,7 @@ const (
 type jsonScan struct {
 	paths   []pathSearch
 	members []memberSearch // these end only with the text, or with a fault
-	fault   BodyFault      // why the scan has stopped early; meaningful only if there are members
+	fault   BodyFault      // why the scan has stopped early
 	chat    *chatSearch    // nil if there is no such search, or it has ended
 	open    int            // searches that have not ended
 	steps   int            // bytes that were parsed one by one; limited by maxJSONSteps
@@ -618,6 +618,8 @@ func (p *pathSearch) beginValue(c byte, inArray bool) interest {
 	case exact:
 		p.capturing = true
 		return capture
+	case p.depth == 0 && c == '[' && rest != "" && !isDigit(rest[0]): // no element has such a name
+		p.end()
 	case rest != "" && isContainer(c):
 		p.depth++
 		p.levels[p.depth] = pathLevel{offset: uint16(len(p.path) - len(rest))}

@@ -239,6 +239,22 @@ func EncodesBody(name, value string) bool {
 	return false
 }
 
+// IsJSONType reports whether a Content-Type names a kind of JSON, such as application/problem+json or application/x-amz-json-1.1.
+func IsJSONType(contentType string) bool {
+	mediaType, _, _ := strings.Cut(contentType, ";")
+	for ; len(mediaType) >= len("json"); mediaType = mediaType[1:] {
+		if equalFold(mediaType[:len("json")], "json") {
+			return true
+		}
+	}
+	return false
+}
+
+// IsCompression reports whether a Content-Encoding names a common compression format.
+func IsCompression(coding string) bool {
+	return equalFold(coding, "gzip") || equalFold(coding, "deflate") || equalFold(coding, "br") || equalFold(coding, "zstd")
+}
+
 // extendsASCII reports whether charset is a common one that writes ASCII as ASCII, and nothing else.
 func extendsASCII(charset string) bool {
 	return equalFold(charset, "utf-8") || equalFold(charset, "utf8") || equalFold(charset, "us-ascii") || equalFold(charset, "iso-8859-1")
