@@ -95,6 +95,60 @@ func TestIssuedKeysAreLearned(t *testing.T) {
 	}
 }
 
+func TestFurtherIDsInABodyAreLearned(t *testing.T) {
+	const id = "0f3a9c51"
+	const member = `{"job":"` + id + `"}`
+	for _, c := range []struct {
+		request, body, key string
+		want               bool
+	}{
+		{"POST /", `{"owner":{"job":7},"job":"` + id + `"}`, id, true},
+		{"POST /", `{"job":"first","kernel":` + member + `}`, id, true},
+		{"POST /", `{"job":"first","owner":{"job":7}}`, "7", false},
+		{"POST /", strings.Repeat(`{"job":7}`, 9) + member, id, true},
+		{"POST /", strings.Repeat(`{"job":"12345678"}`, maxIssuedValues) + member, id, false},
+		{"GET /", `{"job":"first"}` + member, id, false},
+	} {
+		s, run := issue{request: c.request, status: "200", field: "A: b", body: c.body}.prepare(t)
+		run()
+		if got := s.nodeOf(c.key) == s.x.Attempt.Node; got != c.want {
+			t.Errorf("%s with the response %s: %s is learned: %t, want %t", c.request, c.body, c.key, got, c.want)
+		}
+	}
+}
+
+func TestFurtherIDOfAnotherNodeIsOnlyAMention(t *testing.T) {
+	s, run := issue{request: "POST /", status: "201", field: "A: b", body: `{"job":"new","parent":{"job":"0f3a9c51"}}`}.prepare(t)
+	pick.Bind(s.pool, s.pool.Table.Hash.Sum([]byte("0f3a9c51")), 2, noon)
+	s.setNode(2, core.AdminDraining, core.Healthy) // so that another node responds
+	run()
+	if got, at := s.nodeOf("0f3a9c51"), s.pool.Live.DuplicateAt.Load(); got != 2 || at != 0 {
+		t.Errorf("the ID has node %d, and DuplicateAt is %d; want node 2 and 0", got, at)
+	}
+}
+
+func TestRequestThatCreatesAnIDAcceptsNoCompression(t *testing.T) {
+	for _, c := range []struct {
+		from          core.KeySource
+		request, want string
+	}{
+		{core.FromQuery, "POST /", "identity"},
+		{core.FromQuery, "POST /?job=old", "gzip, br"},
+		{core.FromQuery, "GET /", "gzip, br"},
+		{core.FromSegment, "POST /", "gzip, br"},
+	} {
+		s := newSiteWithKey(t, core.KeyOp{From: c.from, Name: "job"})
+		request := lines(c.request+" HTTP/1.1", "Host: h", "Accept-Encoding: gzip, br")
+		parse(t, h1.Request, request, &s.req)
+		s.x.Accept(s.snap, &s.peer, &s.req, request, noon, noon)
+		s.x.Key.Recall = false // there are no peers to ask
+		s.choose()
+		if got := string(s.x.AppendRequest(nil)); !strings.Contains(got, "Accept-Encoding: "+c.want+"\r\n") {
+			t.Errorf("%+v: the node gets %q", c, got)
+		}
+	}
+}
+
 func TestIssuedKeyOfAnotherNode(t *testing.T) {
 	for name, c := range issues() {
 		s, run := c.prepare(t)

@@ -33,6 +33,7 @@ func (x *Exchange) AppendRequest(dst []byte) []byte {
 	}
 	lines := h1.Lines{Text: t}
 	skip := x.notForwarded()
+	plain := x.needsPlainResponse()
 	for i := range h.Fields {
 		switch f := &h.Fields[i]; {
 		case skip.Has(f.ID):
@@ -44,6 +45,8 @@ func (x *Exchange) AppendRequest(dst []byte) []byte {
 		case x.listener.Settings.Restricted && namesOtherPath(f.Name.In(t)):
 		case namedInConnection(h, t, f):
 		case x.Switched && x.isRuledOutField(f.Name.In(t)):
+		case plain && equalFold(f.Name.In(t), "accept-encoding"):
+			dst = h1.AppendField(lines.Flush(dst), f.Name.In(t), "identity")
 		case f.ID == h1.Other && t[f.Name.Off]|0x20 == 'i' && compress.IsCondition(f.Name.In(t), f.Value.In(t)): // most fields save the call
 			dst = x.appendCondition(lines.Flush(dst), f.Name.In(t), f.Value.In(t))
 		default:

@@ -76,14 +76,15 @@ func BodyName(p *core.KeyProgram) string {
 	return op.Name
 }
 
-// FindIssued returns the first key that the start of a response body has in one of the forms
+// FindIssued returns the first key at or after the offset from that the start of a response body has in one of the forms
 // "NAME": "text", "NAME": 123, ?NAME=text and &NAME=text. It does not parse the body, which may wrap its
-// JSON in events or packets. The key is appended to scratch[:0].
+// JSON in events or packets. The key is appended to scratch[:0]. next is the offset from which to search for
+// a further key, or 0 if no key was found.
 //
-// searched is the length of the body in the previous call, and complete is true if the body ends here.
-func FindIssued(p *core.KeyProgram, body string, searched int, complete bool, scratch []byte) (key []byte, ok bool) {
+// searched is the length of the body before its last piece, and complete is true if the body ends here.
+func FindIssued(p *core.KeyProgram, body string, from, searched int, complete bool, scratch []byte) (key []byte, next int) {
 	name := BodyName(p)
-	for at := max(searched-len(name)-maxIssuedValue, 1); at < len(body); at++ {
+	for at := max(searched-len(name)-maxIssuedValue, from, 1); at < len(body); at++ {
 		i := strings.Index(body[at:], name)
 		if i < 0 {
 			break
@@ -108,11 +109,11 @@ func FindIssued(p *core.KeyProgram, body string, searched int, complete bool, sc
 		if p.Decode && body[at-1] == '"' && p.Ops[0].From == core.FromJSON {
 			key = decodeFrom(key, 0)
 		}
-		if key, ok = finishKey(p, key); ok {
-			return key, true
+		if key, ok := finishKey(p, key); ok {
+			return key, at + len(name)
 		}
 	}
-	return nil, false
+	return nil, 0
 }
 
 // appendIssuedMember appends the string or whole number that follows a member's name, if there is one.

@@ -32,7 +32,7 @@ func findInPieces(body string, size int) string {
 	p := core.KeyProgram{Ops: []core.KeyOp{{From: core.FromJSON, Name: "params.id"}}}
 	for searched := 0; searched < len(body); searched += size {
 		end := min(searched+size, len(body))
-		if key, ok := FindIssued(&p, body[:end], searched, end == len(body), nil); ok {
+		if key, next := FindIssued(&p, body[:end], 0, searched, end == len(body), nil); next > 0 {
 			return string(key)
 		}
 	}
