@@ -248,7 +248,7 @@ func TestMCPRecipeFollowsTasksAndEverySpellingOfTheSession(t *testing.T) {
 	}
 }
 
-// The TypeScript server sends no heartbeat on the stream of a session.
+// The TypeScript server sends no heartbeat on the stream of a tool call.
 func TestMCPRecipeLetsAStreamBeQuietForHours(t *testing.T) {
 	t.Parallel()
 	file := files(t.TempDir()).write(t, "roost.yaml", []byte(recipeUnder(t, "jobs.md", "An ID in a header")))

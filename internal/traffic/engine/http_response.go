@@ -30,6 +30,10 @@ var (
 	errUnexpectedInterim = errors.New("the node sent an unexpected interim response or upgrade")
 )
 
+// maxEventPause replaces the pool's BodyTimeout for an event stream. Many servers send no heartbeat, and a client that
+// reconnects may miss events or lose its session. TCP keep-alive and health checks detect a peer that is gone, as for a WebSocket.
+const maxEventPause = 24 * time.Hour
+
 // readResponse reads and forwards the node's response.
 func (l *loop) readResponse(node *conn) {
 	ex := node.exchange
@@ -158,6 +162,9 @@ func (l *loop) readResponseHead(ex *exchange, b []byte, errno syscall.Errno) boo
 			out := ex.AppendResponse(l.writeBuf[:0], &ex.res, view, l.now)
 			node.noteKeepAlive(&ex.res, view)
 			ex.phase = phaseResponseBody
+			if ex.IsSubscription(&ex.res, view) {
+				ex.Settings().BodyTimeout = maxEventPause
+			}
 			switch {
 			case ex.DropsBody():
 				return l.sendNotModified(ex, out, rest, errno == errEnd)

@@ -134,3 +134,27 @@ func TestStalledStreamDoesNotHoldAFailedOrDownNode(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyASubscriptionOutlastsTheBodyTimeout(t *testing.T) {
+	const chunked = "\r\nTransfer-Encoding: chunked\r\n\r\n2\r\n:\n\r\n"
+	for _, c := range []struct {
+		method, response string
+		stays            bool
+	}{
+		{"GET", "text/event-stream; charset=utf-8" + chunked, true},
+		{"GET", "text/event-stream\r\n\r\n:\n", true},
+		{"GET", "text/event-stream\r\nContent-Length: 9\r\n\r\n:\n", false},
+		{"GET", "text/plain" + chunked, false},
+		{"POST", "text/event-stream" + chunked, false},
+	} {
+		s := newEarlyLoop(t)
+		s.send(1<<20, c.method+" /k HTTP/1.1\r\nHost: h\r\n\r\n")
+		node := s.node(0)
+		node.receive([]byte("HTTP/1.1 200 OK\r\nContent-Type: " + c.response))
+		s.settle()
+		s.pass(10 * nodePauseLimit)
+		if node.closed == c.stays {
+			t.Errorf("%s with the response %q: the stream is cut: %t", c.method, c.response, node.closed)
+		}
+	}
+}

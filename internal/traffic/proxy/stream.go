@@ -23,7 +23,7 @@ func (x *Exchange) FollowStream(h *h1.Head, text string) redirect.StreamKind {
 	switch {
 	case x.GRPC() && body.Chunked && isGRPCType(mediaType):
 		body.Stream.Kind = redirect.GRPC
-	case x.method != h1.GET || !equalFold(trim(mediaType), "text/event-stream"):
+	case !x.IsSubscription(h, text):
 	case fieldValue(h, text, "content-encoding") != "":
 		body.Stream.Kind = redirect.EncodedEvents
 	default:
