@@ -346,7 +346,7 @@ func TestLongSuccessToAnHTTP2ClientEndsWithItsUpload(t *testing.T) {
 		if !s.h2Clients {
 			return
 		}
-		st := s.connect(windowOf(1<<20)).open().head(false, ":method", "POST", ":scheme", "http", ":authority", "h", ":path", "/k", "content-length", "1")
+		st := s.connect(windowOf(1<<20)).request("POST", "/k", "content-length", "1")
 		s.settle()
 		s.respond("/k", len(body), body)
 		if st.ended || st.field("content-length") == fmt.Sprint(len(st.body)) {

@@ -37,7 +37,7 @@ func (l *loop) awaitMessage(ex *exchange, input []byte) {
 	ex.StartPeek(&ex.ownSearch().peek)
 	ex.phase = phaseKeyInMessage
 	l.saveInput(client, input)
-	l.arm(client, ex.limits.head) // a WebSocket cannot extend this timeout with pings
+	l.arm(client, client.settings(l.engine.opts.Snapshot.Load()).HeadTimeout) // a WebSocket cannot extend this timeout with pings
 	if l.peekMessage(ex, false) && client.canRead {
 		l.requeue(client)
 	}
