@@ -138,7 +138,10 @@ pools: { fleet: { nodes: [ %[2]q ], keeps: rooms } }`, dir, lineEcho(t)))
 
 	openssl("ca -config ca.cnf -revoke meter.pem")
 	openssl("ca -config ca.cnf -gencrl -out crl.pem")
-	awaitLine(t, b.child, "revocation lists reloaded")
+	awaitLine(t, b.child, "closed connections whose client certificates are revoked")
+	if echoed(c) != "" {
+		t.Error("a device with a revoked certificate kept its connection")
+	}
 	if echoed(connect(tls.TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256)) != "" {
 		t.Error("a device with a revoked certificate was served")
 	}

@@ -40,7 +40,7 @@ func (d *decoder) readTLS(v value, t *core.TLS) {
 					d.fail(v, CodeFile, "put CA certificates in client_ca", "the file has no revocation list")
 				}
 			})
-		}, doc: "Certificate revocation lists, PEM or DER, up to 4 MiB each. Lists in the files of `client_ca` count too. Each list must be signed by a CA in `client_ca`, or by an intermediate CA whose certificate is in the list's file. Files are read again when they change. A client is refused if its certificate or an intermediate is listed, even when it resumes a session. Open connections stay. An outdated list stays in use."},
+		}, doc: "Certificate revocation lists, PEM or DER, up to 4 MiB each. Lists in the files of `client_ca` count too. Each list must be signed by a CA in `client_ca`, or by an intermediate CA whose certificate is in the list's file. Files are read again when they change. A client is refused if its certificate or an intermediate is listed, even when it resumes a session. Its open connections are closed. An outdated list stays in use."},
 		setting{name: "ciphers", kind: "cipher suites, default or legacy", read: func(v value) { d.readCiphers(v, t) },
 			doc: "The cipher suites of TLS 1.2, by the names of OpenSSL or IANA; their order has no effect. `default` stands for the secure ones, which apply without this setting. `legacy` adds those that old devices need: RSA key exchange, which has no forward secrecy, and CBC with SHA-256. RSA key exchange needs a certificate with an RSA key. CBC with SHA-384, CCM, DHE and PSK are not available."},
 		setting{name: "ticket_keys", kind: "files", read: func(v value) {

@@ -60,7 +60,11 @@ func (b *Balancer) install(next *pendingConfig) {
 		b.access.use(next.access, b.support, b.log)
 	}
 	for i, l := range next.listeners {
+		before := l.tls.Certs()
 		l.tls.Use(next.tls[i], b.followCerts)
+		if l.tls.Certs() != before {
+			b.engine.AbortRevoked(l.id, l.tls.Revoked)
+		}
 	}
 	b.services.Watch()
 	for _, l := range fresh {
@@ -101,6 +105,11 @@ func awaitClosed(listeners []*listener) {
 }
 
 const closeLimit = 2 * time.Second
+
+func (b *Balancer) certOptions(l *listener) listen.CertOptions {
+	return listen.CertOptions{Log: b.log, Unwatched: b.unwatched, Permits: b.engine.permits, Automatic: b.certs,
+		RevokedChanged: func() { b.engine.AbortRevoked(l.id, l.tls.Revoked) }}
+}
 
 // followCerts reloads certificates when their files change, until unfollow is called.
 func (b *Balancer) followCerts(c *listen.Certs) (unfollow func()) {

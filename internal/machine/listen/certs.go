@@ -49,6 +49,8 @@ type CertOptions struct {
 	Automatic Automatic
 	// Unwatched, if not nil, reports whether Run is to ignore changed files at present.
 	Unwatched func() bool
+	// RevokedChanged, if not nil, is called after changed revocation lists have taken effect. It must not block.
+	RevokedChanged func()
 }
 
 // Automatic is a source of certificates that change without a file. Its methods must not block.
@@ -311,6 +313,9 @@ func (c *Certs) reload() {
 	revoked := c.authorities.problem.reason == "" && c.revoked.reload(c.opts.Log, c.watch)
 	if fresh != nil || authorities || revoked || tickets || staples {
 		c.publish()
+	}
+	if revoked && c.opts.RevokedChanged != nil {
+		c.opts.RevokedChanged()
 	}
 	for _, p := range fresh {
 		c.opts.Log.Info("certificate reloaded", "file", p.file.Cert, "names", names(p.cert), "expires", p.cert.Leaf.NotAfter)

@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 
 	"roost/internal/core"
+	"roost/internal/format/pki"
 )
 
 // TLSState holds the TLS settings of an open socket. A reload may turn TLS on or off, or change any
@@ -47,6 +48,14 @@ func (t *TLSState) Config() *tls.Config {
 
 // Certs returns the certificates in use, or nil if TLS is off.
 func (t *TLSState) Certs() *Certs { return cmp.Or(t.inUse(), &TLSConfig{}).certs }
+
+// Revoked returns the client certificates that are revoked at present.
+func (t *TLSState) Revoked() pki.Revoked {
+	if c := t.inUse(); c != nil {
+		return c.certs.current.Load().revoked
+	}
+	return pki.Revoked{}
+}
 
 func (t *TLSState) inUse() *TLSConfig {
 	if !t.on.Load() {

@@ -15,6 +15,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
+	"roost/internal/format/pki"
 	"roost/internal/traffic/engine/kernel"
 )
 
@@ -34,6 +35,8 @@ type listener struct {
 	source    net.Listener
 	id        core.ListenerID
 	tlsConfig func() *tls.Config // returns nil for cleartext
+
+	revoked atomic.Pointer[func() pki.Revoked] // nil until AbortRevoked is called
 
 	protocol      core.ListenProtocol // as configured when the listener was opened
 	proxyProtocol bool                // likewise; connections begin with a PROXY header

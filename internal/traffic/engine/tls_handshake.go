@@ -415,6 +415,8 @@ func (l *loop) handshakeDone(c *conn) {
 	case c.writeBlocked(): // continues in flushed
 	case c.toNode:
 		l.nodeHandshakeDone(c)
+	case c.isRevoked(): // since the handshake began
+		l.abort(c)
 	case c.tls.alpn == "h2" && c.settings(l.engine.opts.Snapshot.Load()).Protocol == core.ServesHTTP:
 		l.serveSession(c, nil)
 	default:
