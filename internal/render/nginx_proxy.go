@@ -72,12 +72,10 @@ func (n *nginx) proxySettings(l *core.Listener) string {
 	}
 	w.comment("", "listener %s: nginx passes on X-Forwarded-* headers other than those below, even from untrusted clients", l.Name)
 
-	if len(l.Settings.Upgrades) > 0 {
-		send("Upgrade", "$http_upgrade")
-		send("Connection", "$roost_connection")
-	} else {
-		send("Connection", `""`)
-	}
+	upgrade, connection := n.upgradeVariables(l)
+	n.upgrade = upgrade
+	send("Upgrade", upgrade)
+	send("Connection", connection)
 	n.scheme = "${scheme}"
 	if trusts && valuesUse(l, core.FromScheme) {
 		n.httpsVariable()

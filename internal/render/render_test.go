@@ -236,7 +236,7 @@ func hostile(pick func() string) *core.Config {
 	for i := range 2 {
 		cfg.Listeners = append(cfg.Listeners, core.Listener{Name: pick(), Address: fmt.Sprintf("127.0.0.1:%d", 8000+i), Routes: cfg.Routes})
 	}
-	cfg.Listeners[1].Settings = core.ListenerSettings{RedirectPort: 443, Trust: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}
+	cfg.Listeners[1].Settings = core.ListenerSettings{Upgrades: []string{pick(), pick()}, RedirectPort: 443, Trust: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}}
 	cfg.Listeners = append(cfg.Listeners, core.Listener{Name: pick(), Address: pick(), Routes: cfg.Routes},
 		core.Listener{Name: pick(), Address: "[::1]:8003", TLS: &core.TLS{Certificates: []core.CertFile{{Cert: "x" + pick(), Key: pick()}}}})
 	return cfg
