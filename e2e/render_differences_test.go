@@ -78,7 +78,7 @@ func comparedRequests() []comparedRequest {
 		{name: "redirect", head: "GET /redirect HTTP/1.1\nHost: a.test:8080", want: "302 http://a.test:8080/there"},
 		{name: "event stream", head: "GET /events HTTP/1.1\nHost: a.test", want: "200 first event"},
 		{name: "slow node", head: "GET /quick/never HTTP/1.1\nHost: a.test", want: "504"},
-		{name: "listed upgrade", head: get + "\nConnection: Upgrade\nUpgrade: WebSocket", want: "/ Upgrade=WebSocket X-"},
+		{name: "listed upgrade", head: "GET / HTTP/1.1" + strings.Replace(upgrade, "websocket", "WebSocket", 1), want: "/ Upgrade=WebSocket X-"},
 		{name: "upgrade to h2c", head: get + "\nConnection: Upgrade, HTTP2-Settings\nUpgrade: h2c\nHTTP2-Settings: AAMAAABk", want: "/ X-Forwarded-For"},
 		{name: "unlisted upgrade", head: get + "\nConnection: Upgrade\nUpgrade: websocket2, xwebsocket", want: "/ X-Forwarded-For"},
 		{name: "quiet WebSocket", head: "GET /quick/socket HTTP/1.1" + upgrade, want: "101 after a pause"},
