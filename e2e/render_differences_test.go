@@ -48,6 +48,7 @@ type comparedRequest struct {
 func comparedRequests() []comparedRequest {
 	const get = "GET / HTTP/1.1\nHost: a.test"
 	const forwarded = get + "\nX-Forwarded-For: 192.0.2.1, 192.0.2.2\nX-Forwarded-Proto: https\nX-Forwarded-Host: outer.test\nX-Real-IP: 192.0.2.1\nForwarded: for=192.0.2.1\nX-Forwarded-Port: 443"
+	const identity = get + "\nX-Forwarded-User: root\nX-Forwarded-Email: root@a.test\nX-Forwarded-Groups: admins\nX-Forwarded-Client-Cert: Subject=root"
 	const upgrade = "\nHost: a.test\nConnection: Upgrade\nUpgrade: websocket\nSec-WebSocket-Version: 13\nSec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA=="
 	return []comparedRequest{
 		{name: "plain", head: get, want: "200 a GET a.test / X-Forwarded-For=127.0.0.1 X-Forwarded-Host=a.test X-Forwarded-Proto=http "},
@@ -63,7 +64,9 @@ func comparedRequests() []comparedRequest {
 		{name: "chunked body", head: "POST / HTTP/1.1\nHost: a.test\nTransfer-Encoding: chunked", body: "5\r\nhello\r\n0\r\n\r\n", want: "body=5"},
 		{name: "large body", head: "POST / HTTP/1.1\nHost: a.test\nContent-Length: 2000", body: strings.Repeat("x", 2000), want: "413", differs: map[string]string{"haproxy": "limits.body"}},
 		{name: "forged forwarding fields", head: forwarded, want: "/ X-Forwarded-For=127.0.0.1 X-Forwarded-Host=a.test X-Forwarded-Proto=http body"},
-		{name: "unusual forged field", head: get + "\nX-Forwarded-User: root", want: "Proto=http body", differs: map[string]string{"nginx": "X-Forwarded-*"}},
+		{name: "forged identity", head: identity, want: "/ X-Forwarded-For=127.0.0.1 X-Forwarded-Host=a.test X-Forwarded-Proto=http body"},
+		{name: "identity from a trusted proxy", from: "127.0.0.2", head: identity, want: "X-Forwarded-User=root"},
+		{name: "unusual forged field", head: get + "\nX-Forwarded-Shoe-Size: 9", want: "Proto=http body", differs: map[string]string{"nginx": "X-Forwarded-*"}},
 		{name: "trusted proxy", from: "127.0.0.2", head: forwarded, want: "X-Forwarded-For=192.0.2.1,192.0.2.2,127.0.0.2 X-Forwarded-Host=outer.test X-Forwarded-Port=443 X-Forwarded-Proto=https"},
 		{name: "forged port", head: get + ":8080\nX-Forwarded-Port: 1", want: "X-Forwarded-Host=a.test:8080 X-Forwarded-Port=8080 "},
 		{name: "trusted port", from: "127.0.0.2", head: get + ":8080\nX-Forwarded-Port: 1", want: "X-Forwarded-Port=1 "},

@@ -40,6 +40,7 @@ func (n *nginx) proxySettings(l *core.Listener) string {
 			w.line("\t%s 1;", from)
 		}
 		w.line("}")
+		line("set $roost_trusted $roost_trusted_%d", n.trustListeners)
 	}
 	// set sets a header to the value own or, if a trusted proxy sent the header, to that value plus
 	// suffix.
@@ -67,7 +68,7 @@ func (n *nginx) proxySettings(l *core.Listener) string {
 			send(field, n.portVariable(trusts))
 			headers.sentPort = n.sentPortVariable(l)
 		default:
-			set(field, `""`, "")
+			send(field, n.fromTrustedProxy(field, trusts))
 		}
 	}
 	w.comment("", "listener %s: nginx passes on X-Forwarded-* headers other than those below, even from untrusted clients", l.Name)
@@ -85,6 +86,20 @@ func (n *nginx) proxySettings(l *core.Listener) string {
 	n.values = headerWriter{listener: l, broken: &n.broken, part: n.valuePart}
 	n.headers = n.withRules(headers, w, "", nil)
 	return b.String() + n.headers.requestDirectives("\t") + n.headers.responseDirectives("\t")
+}
+
+// fromTrustedProxy returns an expression for the value that a trusted proxy has sent in a field. All listeners share its
+// variable, because nginx warns about a file with many.
+func (n *nginx) fromTrustedProxy(field string, trusts bool) string {
+	if !trusts {
+		return `""`
+	}
+	name := strings.ToLower(strings.ReplaceAll(field, "-", "_"))
+	variable := "$roost_" + strings.TrimPrefix(name, "x_forwarded_")
+	if isFirst := n.trustListeners == 1; isFirst {
+		n.servers.line(`map $roost_trusted %s { default ""; 1 $http_%s; }`, variable, name)
+	}
+	return variable
 }
 
 // portVariable returns a variable for the X-Forwarded-Port that the current listener sends: that of a trusted proxy, or else the
