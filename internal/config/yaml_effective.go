@@ -11,7 +11,7 @@ import (
 // The effective configuration is built during decoding. Each value has a node in it,
 // value.effective, where the code that decodes the value records its interpretation. The result
 // contains every setting, with absolute paths and defaults filled in, and parses to the same
-// configuration. Secrets appear only as the names of files and variables (yaml_variables.go).
+// configuration. Secrets appear only as the names of files and variables (yaml_variables.go, yaml_credentials.go).
 
 // setEffective records the effective value of v. It escapes ${, so that the text is not expanded
 // again when it is parsed.

@@ -32,6 +32,11 @@ func roundTrip(cfg *core.Config, w system) string {
 				return string(value), true
 			}
 		}
+		for _, v := range cfg.Hidden {
+			if name == v.Name {
+				return string(v.Value), true
+			}
+		}
 		return env(name)
 	}
 	again, ds := parse("roost.yaml", cfg.Effective, w)
@@ -60,6 +65,7 @@ func meaning(cfg *core.Config) *core.Config {
 	c.Ends = nil
 	c.HasDefaultState = false
 	c.Variables = nil
+	c.Hidden = nil
 	c.Listeners = slices.Clone(c.Listeners)
 	for i := range c.Listeners {
 		c.Listeners[i].Settings.Variables = nil
