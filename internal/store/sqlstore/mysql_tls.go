@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"net"
 	"strings"
-	"sync/atomic"
 
 	"github.com/go-sql-driver/mysql"
 
@@ -91,7 +90,7 @@ func mysqlConnector(c *mysql.Config) (driver.Connector, error) {
 	case hasOptions:
 		err = options.apply(c)
 	case c.TLSConfig == "":
-		return newTLSIfRequired(c)
+		return newPreferTLS(c)
 	}
 	if err != nil {
 		return nil, err
@@ -99,51 +98,43 @@ func mysqlConnector(c *mysql.Config) (driver.Connector, error) {
 	return mysql.NewConnector(c)
 }
 
-// tlsIfRequired connects without TLS until the server demands it. Preferring TLS would lock out old servers that
-// offer only TLS 1.1.
-type tlsIfRequired struct {
+// preferTLS uses TLS if the server offers it, as MySQL's own client does. It connects without TLS if the handshake fails,
+// because old servers offer only TLS 1.1.
+type preferTLS struct {
 	driver.Connector
-	secure   driver.Connector
-	required atomic.Bool
+	plain driver.Connector
 }
 
-func newTLSIfRequired(c *mysql.Config) (driver.Connector, error) {
+func newPreferTLS(c *mysql.Config) (driver.Connector, error) {
 	plain, err := mysql.NewConnector(c) // copies c
 	if err == nil {
-		err = mysqlTLS{mode: "REQUIRED"}.apply(c)
+		err = mysqlTLS{mode: "PREFERRED"}.apply(c)
 	}
 	if err != nil {
 		return nil, err
 	}
 	secure, err := mysql.NewConnector(c)
-	return &tlsIfRequired{Connector: plain, secure: secure}, err
+	return &preferTLS{Connector: secure, plain: plain}, err
 }
 
-func (c *tlsIfRequired) Connect(ctx context.Context) (driver.Conn, error) {
-	if c.required.Load() {
-		conn, err := c.secure.Connect(ctx)
-		if !errors.Is(err, mysql.ErrNoTLS) {
-			return conn, err
-		}
-		c.required.Store(false)
+func (c *preferTLS) Connect(ctx context.Context) (driver.Conn, error) {
+	conn, tlsErr := c.Connector.Connect(ctx)
+	if ctx.Err() != nil || !mayBeHandshakeError(tlsErr) {
+		return conn, tlsErr
 	}
-	conn, refusal := c.Connector.Connect(ctx)
-	if !mayDemandTLS(refusal) {
-		return conn, refusal
+	conn, err := c.plain.Connect(ctx)
+	if err != nil && err.Error() != tlsErr.Error() {
+		return nil, fmt.Errorf("%w; with TLS: %v", err, tlsErr)
 	}
-	conn, err := c.secure.Connect(ctx)
-	if errors.Is(err, mysql.ErrNoTLS) {
-		return nil, refusal
-	}
-	if _, fromServer := errors.AsType[*mysql.MySQLError](err); err != nil && !fromServer {
-		return nil, fmt.Errorf("%w; with TLS: %v", refusal, err)
-	}
-	c.required.Store(err == nil)
 	return conn, err
 }
 
-func mayDemandTLS(err error) bool {
-	const accessDenied, secureTransportRequired = 1045, 3159 // the former for a user with REQUIRE SSL
-	e, ok := errors.AsType[*mysql.MySQLError](err)
-	return ok && (e.Number == accessDenied || e.Number == secureTransportRequired)
+// mayBeHandshakeError reports whether err is an error other than the server's refusal, a failed dial or a timeout. Old servers
+// end a handshake in many ways, some without an alert.
+func mayBeHandshakeError(err error) bool {
+	if op, ok := errors.AsType[*net.OpError](err); ok {
+		return op.Op != "dial" && !op.Timeout()
+	}
+	_, isRefusal := errors.AsType[*mysql.MySQLError](err)
+	return err != nil && !isRefusal
 }

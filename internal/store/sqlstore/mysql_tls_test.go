@@ -10,21 +10,50 @@ import (
 	"roost/internal/store/dbtest"
 )
 
-func TestMySQLThatRequiresTLSAndLacksAutocommit(t *testing.T) {
-	t.Parallel()
+// serverFiles returns a function that writes a file for a database server, and returns its path.
+func serverFiles(t *testing.T) func(name string, text []byte) string {
 	dir, err := os.MkdirTemp("", "tls") // the server runs as another user, which cannot enter t.TempDir
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	os.Chmod(dir, 0o755)
-	file := func(name string, text []byte) string {
+	return func(name string, text []byte) string {
 		path := filepath.Join(dir, name)
 		if err := os.WriteFile(path, text, 0o644); err != nil {
 			t.Fatal(err)
 		}
 		return path
 	}
+}
+
+// cipherOf connects to a MySQL server, and returns the cipher of the connection, or "" for clear text.
+func cipherOf(t *testing.T, url string) (cipher string) {
+	t.Helper()
+	p, err := newServerPool("store", url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer p.db.Close()
+	if err := p.db.QueryRowContext(t.Context(), "SHOW STATUS LIKE 'Ssl_cipher'").Scan(new(string), &cipher); err != nil {
+		t.Fatal(err)
+	}
+	return cipher
+}
+
+func TestMySQLWithOutdatedTLSIsReachedInClearText(t *testing.T) {
+	t.Parallel()
+	file := serverFiles(t)
+	leaf := pkitest.New(t, "database").Issue(t, nil, "localhost")
+	server := dbtest.Start(t, dbtest.MariaDB, "--tls-version=TLSv1.1", "--ssl-cert="+file("cert", leaf.PEM), "--ssl-key="+file("key", leaf.KeyPEM))
+	if cipher := cipherOf(t, server.Database()); cipher != "" {
+		t.Errorf("the cipher is %s, want none", cipher)
+	}
+}
+
+func TestMySQLThatRequiresTLSAndLacksAutocommit(t *testing.T) {
+	t.Parallel()
+	file := serverFiles(t)
 	authority := pkitest.New(t, "database")
 	leaf := authority.Issue(t, nil, "localhost")
 	ca := file("ca", authority.PEM)
@@ -32,6 +61,9 @@ func TestMySQLThatRequiresTLSAndLacksAutocommit(t *testing.T) {
 	server := dbtest.Start(t, dbtest.MariaDB, "--autocommit=0", "--ssl-cert="+file("cert", leaf.PEM), "--ssl-key="+file("key", leaf.KeyPEM))
 	byAddress := server.Database()
 	byName := strings.Replace(byAddress, "127.0.0.1", "localhost", 1)
+	if cipher := cipherOf(t, byAddress); cipher == "" {
+		t.Error("a URL without options connects in clear text, although the server offers TLS")
+	}
 	server.Exec("", "SET GLOBAL require_secure_transport = ON")
 
 	for url, wantErr := range map[string]string{
