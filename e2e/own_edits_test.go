@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"errors"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -80,6 +81,32 @@ func TestChangesByCommandFollowAMovedFileOnceConfirmed(t *testing.T) {
 	if out := s.must(t, "status"); strings.Contains(out, "file_moved") {
 		t.Errorf("after the confirmation, status prints:\n%s", out)
 	}
+}
+
+func TestChangesByCommandApplyUnderEveryPathOfTheirFile(t *testing.T) {
+	t.Parallel()
+	s := &sharedState{dir: files(t.TempDir()), state: shortDir(t)}
+	link := func(target string) {
+		name := filepath.Join(string(s.dir), "current")
+		os.Remove(name)
+		if err := errors.Join(os.Mkdir(filepath.Join(string(s.dir), target), 0o700), os.Symlink(target, name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	link("v1")
+	s.restartWith(t, "v1/roost.yaml")
+	s.must(t, "nodes", "add", "of-first=127.0.0.1:2")
+	for _, name := range []string{"current/roost.yaml", "v1/roost.yaml"} {
+		s.restartWith(t, name)
+		s.wantNodes(t, "listed", "of-first")
+	}
+	link("v2")
+	s.restartWith(t, "current/roost.yaml")
+	s.wantNodes(t, "listed", "of-first")
+	s.restartWith(t, "other.yaml")
+	s.wantNodes(t, "listed")
+	s.restartWith(t, "v2/roost.yaml")
+	s.wantNodes(t, "listed", "of-first")
 }
 
 func TestServeTakesItsSocketFromTheVariable(t *testing.T) {

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"maps"
 	"os"
+	"path/filepath"
 	"slices"
 	"sync"
 
@@ -55,7 +56,7 @@ func (b *Balancer) openOwnEdits(cfg *core.Config) error {
 	o.owners, _ = atomicfile.LoadJSON[editOwners](&o.file)
 	name := flagsAsFile
 	if !b.o.FromFlags && len(cfg.Files) > 0 {
-		name = cfg.Files[0]
+		name = o.identify(cfg.Files[0])
 	}
 	isAlone := cfg.Gossip.Listen == ""
 	if was := o.owners.File; was != name && cfg.HasDefaultState && isAlone && b.o.Parent == nil {
@@ -75,6 +76,37 @@ func (b *Balancer) openOwnEdits(cfg *core.Config) error {
 		}
 	}
 	return nil
+}
+
+// identify returns the name under which the edits of the file at path are recorded. A file that is known by another path keeps
+// its edits. Of two such paths, one with a symbolic link is recorded, because it stays valid when a deployment switches the link.
+func (o *ownEdits) identify(path string) string {
+	known := append([]string{o.owners.File}, slices.Sorted(maps.Keys(o.owners.Aside))...)
+	i := slices.IndexFunc(known, func(other string) bool { return isSameFile(other, path) })
+	switch {
+	case i < 0 || slices.Contains(known, path):
+		return path
+	case hasLink(known[i]) && !hasLink(path):
+		return known[i]
+	case i == 0:
+		o.owners.File = path
+	default:
+		o.owners.Aside[path] = o.owners.Aside[known[i]]
+		delete(o.owners.Aside, known[i])
+	}
+	o.file.SaveJSON(o.owners)
+	return path
+}
+
+func isSameFile(a, b string) bool {
+	infoA, errA := os.Stat(a)
+	infoB, errB := os.Stat(b)
+	return errA == nil && errB == nil && os.SameFile(infoA, infoB)
+}
+
+func hasLink(path string) bool {
+	resolved, err := filepath.EvalSymlinks(path)
+	return err == nil && resolved != path
 }
 
 // exchange replaces the stored edits with those of the file name. It first saves the stored ones, so a crash loses none.
