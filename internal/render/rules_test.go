@@ -179,6 +179,28 @@ func TestFileWithACredentialIsMarked(t *testing.T) {
 	}
 }
 
+func TestOnlyAVariableThatMayBeACredentialMarksTheFile(t *testing.T) {
+	t.Setenv("AUTH_DOMAIN", "login.shop.example.com")
+	t.Setenv("VERSION", "1.2.3-beta")
+	t.Setenv("HOOK", "c9f27be41d0a6583c9f2")
+	t.Setenv("BOT_TOKEN", "c9f27be4")
+	for rule, want := range map[string]bool{
+		`match: { host: "${AUTH_DOMAIN}" }`:               false,
+		`match: { path: "/${VERSION}/*" }`:                false,
+		`request_headers: { Host: "${AUTH_DOMAIN}" }`:     false,
+		`response_headers: { X-Version: "${VERSION}" }`:   false,
+		`match: { headers: { X-Verify: "${VERSION}" } }`:  true,
+		`match: { path: "/hook/${HOOK}" }`:                true,
+		`match: { path: /bot }, rewrite: "/${BOT_TOKEN}"`: true,
+	} {
+		for program, write := range programs {
+			if got := write(withRule(t, "", "pool: app, "+rule)).HasSecrets; got != want {
+				t.Errorf("%s with %s: HasSecrets = %t, want %t", program, rule, got, want)
+			}
+		}
+	}
+}
+
 func TestMarkPlaceholderInAResponseBodyIsNotReplaced(t *testing.T) {
 	cfg := withRule(t, "", `match: { path: /a }, respond: { text: "<mark>" }`)
 	for program := range programs {
