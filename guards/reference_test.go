@@ -62,8 +62,8 @@ Each line is a JSON object for one request or connection, written when it ends. 
 
 A value that may be a credential is replaced by ` + "`#`" + ` and eight hex digits of its hash. Within a pool, equal values have equal hashes.
 A name counts as sensitive if it contains ` + "`auth`, `cookie`, `token`, `sess`, `secret`, `passw`, `passphrase`, `passcode`, `apikey`, `credential`, `signature`, `jwt` or `hmac`" + `,
-in any letter case. So does one with a word that ends in ` + "`key` or `keys`, or with the word `sid`, `sig`, `sign`, `pass`, `pwd`, `cred` or `creds`" + `, as in ` + "`X-Access-Key` and `userPass`" + `.
-Other parameters, such as ` + "`code`, are logged in full. `admin.show_keys`" + ` changes these rules.
+in any letter case. So does one with a word that ends in ` + "`key` or `keys`, or with the word `sid`, `sig`, `sign`, `pass`, `pwd`, `otp`, `totp`, `cred` or `creds`" + `, as in ` + "`X-Access-Key` and `userPass`" + `.
+The query parameters ` + "`code`, `code_verifier`, `device_code`, `ticket`, `SAMLResponse` and `SAMLart` are sensitive too. Others are logged in full. `admin.show_keys`" + ` changes these rules.
 
 ` + hashedValues() + `
 ## Spans
