@@ -48,6 +48,9 @@ func encodings() map[string]func(file []byte) []byte {
 		"attributes of PKCS #12": func(f []byte) []byte {
 			return join([]byte("Bag Attributes\n    friendlyName: Zo\xeb\nKey Attributes: <No Attributes>\n"), f)
 		},
+		"a subject like a marker": func(f []byte) []byte {
+			return join([]byte("subject=CN = Backend Certificate - Prod\n    friendlyName: Front End Key-2027\nBackend Signing Key-2027\n"), f)
+		},
 		"a comment": func(f []byte) []byte { return join([]byte("# -----BEGIN CERTIFICATE-----\n# begin - end\n"), f) },
 		"prose":     func(f []byte) []byte { return join(f, []byte("--- end of the chain ---\n")) },
 	}

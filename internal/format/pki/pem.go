@@ -11,8 +11,9 @@ import (
 const pemBegin = "-----BEGIN "
 
 // marker matches the BEGIN or END line of a block (RFC 7468, 2), even if an editor has changed its
-// case or replaced its hyphens with dashes.
-var marker = regexp.MustCompile(`-----(BEGIN|END) |(?i:(BEGIN|END) [A-Z0-9 ]*(CERTIFICATE|KEY|CRL) *[-\x{2013}\x{2014}\x{FFFD}])`)
+// case or replaced its hyphens with dashes. Such a line has no word before the marker, unlike the subject
+// "Backend Certificate - Prod" that OpenSSL writes above a block.
+var marker = regexp.MustCompile(`-----(BEGIN|END) |(?i)^[^\pL\pN]*(BEGIN|END) [A-Z0-9 ]*(CERTIFICATE|KEY|CRL) *[-\x{2013}\x{2014}\x{FFFD}]`)
 
 // intactMarker matches a line that is a valid BEGIN or END line.
 var intactMarker = regexp.MustCompile(`^-----(BEGIN|END) [^-]+-----\s*$`)
