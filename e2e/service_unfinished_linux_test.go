@@ -4,10 +4,12 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"roost/internal/core"
 	"roost/internal/testkit/waittest"
 )
 
@@ -76,4 +78,28 @@ process.on("SIGTERM", () => {
 		t.Error("the program got SIGTERM while its job waited")
 	}
 	d.awaitFile(t, "saved")
+}
+
+func TestRestartAndShutdownLetAProgramSaveItsData(t *testing.T) {
+	t.Parallel()
+	for _, command := range []string{"services restart app", "stop"} {
+		t.Run(command, func(t *testing.T) {
+			t.Parallel()
+			d := newDeployedService(t, false, map[string]any{"instances": 1})
+			d.replaceProgram(t, `const fs = require("fs")
+require("http").createServer((q, a) => a.end()).listen(3000)
+fs.existsSync(__dirname + "/saved") || process.on("SIGTERM", () => {
+	setInterval(() => fs.appendFileSync(__dirname + "/data", "x".repeat(2000)), 100)
+	setTimeout(() => { fs.writeFileSync(__dirname + "/saved", ""); process.exit() }, 12000)
+})`)
+			d.serve(t, "v1", 1)
+			_, errs, code := d.roost(t, strings.Fields(command)...)
+			if code != 0 || !strings.Contains(errs, "waiting for service app: "+core.SavesData) {
+				t.Errorf("exit code %d with the notes %q, want 0 and a note on the wait", code, errs)
+			}
+			if _, err := os.Stat(d.dir + "/saved"); err != nil {
+				t.Errorf("the program has not saved its data: %v", err)
+			}
+		})
+	}
 }

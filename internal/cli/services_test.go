@@ -84,6 +84,10 @@ func TestServiceActionsCompleteOrReportFailure(t *testing.T) {
 	frozen := in("frozen", 1, "")
 	stopped := in("stopped", 1, "")
 	starting := in("starting", 2, "")
+	saving := func(s *core.ServiceStatus) {
+		s.State = "ending"
+		s.KeptUpBy = core.SavesData
+	}
 	const old, problem = "listens on no port", `listens on port 3001, not 3000; set "port: 3001"`
 	for _, c := range []struct {
 		verb   string
@@ -102,6 +106,8 @@ func TestServiceActionsCompleteOrReportFailure(t *testing.T) {
 		{"stop", []func(*core.ServiceStatus){running, in("draining", 1, ""), in("ending", 1, ""), stopped}, exitOK, "shop is stopped; the next connection starts it\n"},
 		{"stop", []func(*core.ServiceStatus){running, in("draining", 1, ""), starting}, exitOK, "shop was stopped, and a connection has started it again\n"},
 		{"restart", []func(*core.ServiceStatus){running, in("draining", 1, ""), running, starting, in("running", 2, "")}, exitOK, "shop is running again; starting took 71 ms\n"},
+		{"restart", []func(*core.ServiceStatus){running, saving, saving, in("running", 2, "")}, exitOK,
+			"shop is running again; starting took 71 ms\nwaiting for service shop: " + core.SavesData + "\n"},
 		{"restart", []func(*core.ServiceStatus){running, in("draining", 1, ""), in("paused", 2, problem)}, exitFail, "roost: shop: " + problem + "\n"},
 	} {
 		look := 0

@@ -44,6 +44,9 @@ func ExtendTimeout(d time.Duration) error {
 	return Notify(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", d.Microseconds()))
 }
 
+// Postpone gives a stopping process that is still making progress another minute, which is enough for the rest of a usual stop.
+func Postpone() error { return ExtendTimeout(time.Minute) }
+
 // MainPID makes pid the main process of the systemd service. With NotifyAccess=main, only the
 // current main process may send this.
 func MainPID(pid int) error { return Notify(fmt.Sprintf("MAINPID=%d", pid)) }

@@ -14,7 +14,7 @@
 // need to be matched with actions.
 //
 // A program is sent SIGTERM when it has no open connections, or when its drain has lasted too long
-// (stop.go). An idle one may finish its work (unfinished.go). Queued connections are left for the next instance. A Deployment replaces instances without
+// (stop.go). It may finish its work (unfinished.go). Queued connections are left for the next instance. A Deployment replaces instances without
 // making them wait. A running program repeats its HTTP check (checks.go).
 //
 // The program must not accept a connection before Step has processed Listening. Otherwise a stop in

@@ -26,7 +26,7 @@ func TestProgramHangsOnlyIfItsClientsMakeNoProgress(t *testing.T) {
 	silent := running(withCheck, ignoresChecks)
 	one := Observed{Unanswered: 1}
 	two := Observed{Unanswered: 2}
-	comesAndGoes := observations(one, Observed{Unanswered: 1, LastArrival: justNow})
+	comesAndGoes := observations(Observed{Unanswered: 1, Awaited: 1}, Observed{Unanswered: 1, Awaited: 1, LastArrival: justNow})
 	giveUp := observations(stuckVisit, stuckVisit, stuckVisit)
 	checkScenarios(t, map[string]scenario{
 		"a client has just come":        {silent, observations(one), hangs(false)},

@@ -8,12 +8,23 @@ import (
 )
 
 // ShutdownTime returns how long the slowest chain of dependent services may take to stop, at a shutdown without a deadline.
+// It leaves out the SavingTime.
 func ShutdownTime(all []core.Service) (longest time.Duration) {
 	after := DependencyTimes(all)
 	for _, s := range all {
 		longest = max(longest, ownShutdownTime(s)+after[s.ID])
 	}
 	return longest
+}
+
+// SavingTime returns the most that programs which save their data can add to the ShutdownTime.
+func SavingTime(all []core.Service) (sum time.Duration) {
+	for _, s := range all {
+		if s.StopTimeout == 0 {
+			sum += maxWorkTime
+		}
+	}
+	return sum
 }
 
 func ownShutdownTime(s core.Service) time.Duration { return drainTime + cmp.Or(s.StopTimeout, endTime) }

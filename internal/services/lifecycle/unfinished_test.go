@@ -46,7 +46,7 @@ func TestIdleProgramMaySaveItsData(t *testing.T) {
 		"it flushes for a minute":  {0, steps{}, flushes, 70 * time.Second},
 		"it never ends":            {0, steps{}, computes(forever), 15 * time.Minute},
 		"a client arrives":         {0, Waiting{}, computes(time.Minute), 70 * time.Second},
-		"Roost shuts down":         {0, Unwanted{Last: true}, computes(forever), 10 * time.Second},
+		"Roost shuts down":         {0, Unwanted{Last: true}, computes(time.Minute), 70 * time.Second},
 		"stop_timeout is written":  {10 * time.Second, steps{}, computes(forever), 10 * time.Second},
 	} {
 		p := play(running(asShop(core.Service{Stop: time.Minute, StopTimeout: c.stopTimeout})))
@@ -58,12 +58,30 @@ func TestIdleProgramMaySaveItsData(t *testing.T) {
 	}
 }
 
-func TestRestartSparesNoProgramAfterAnIdleStopDid(t *testing.T) {
-	p := play(running(asShop(core.Service{Stop: time.Minute})))
-	p.playUntil(func() bool { return p.State == Ending }, nothingSeen)
-	p.deliver(steps{Ended{}, Waiting{}, listens, Restart, Observed{}})
-	if got := p.playUntil(func() bool { return p.Killed }, func(d time.Duration) Observed { return Observed{CPU: d} }); got != 10*time.Second {
-		t.Errorf("SIGKILL comes %v after SIGTERM, want 10s", got)
+func TestRequestedStopSparesOnlyAProgramThatSaves(t *testing.T) {
+	for _, stop := range []Event{Restart, Stop, Unwanted{}, Unwanted{Last: true}, Yield{To: "other"}} {
+		for name, c := range map[string]struct {
+			seen func(d time.Duration, now int64) Observed
+			want time.Duration
+		}{
+			"it ignores SIGTERM": {func(time.Duration, int64) Observed { return Observed{} }, 10 * time.Second},
+			"it hangs in a loop": {func(d time.Duration, _ int64) Observed { return Observed{CPU: d} }, 30 * time.Second},
+			"it goes on serving": {func(d time.Duration, now int64) Observed {
+				return Observed{CPU: d, Written: uint64(d), LastSent: now}
+			}, 10 * time.Second},
+			"it responds, computes, and then writes": {func(d time.Duration, now int64) Observed {
+				writing := min(max(d, 25*time.Second), time.Minute)
+				return Observed{CPU: min(d, time.Minute), Written: uint64(writing), LastSent: now - int64(max(d-5*time.Second, 0))}
+			}, 70 * time.Second},
+			"it writes forever": {func(d time.Duration, _ int64) Observed { return Observed{Written: uint64(d)} }, 15 * time.Minute},
+		} {
+			p := play(running(asShop(core.Service{Stop: time.Minute})))
+			p.playUntil(func() bool { return p.State == Ending }, nothingSeen) // an earlier idle stop must leave no trace
+			p.deliver(steps{Ended{}, Waiting{}, listens, stop, Observed{}})
+			if got := p.playUntil(func() bool { return p.Killed }, func(d time.Duration) Observed { return c.seen(d, p.clock) }); got != c.want {
+				t.Errorf("%#v, %s: SIGKILL comes %v after SIGTERM, want %v", stop, name, got, c.want)
+			}
+		}
 	}
 }
 

@@ -107,7 +107,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	case <-s.over:
 	}
 	s.end(o.shutdownTime())
-	<-s.over
+	s.awaitEnd()
 	s.listener.Close()
 	s.unwatchAll()
 	s.running.Wait()

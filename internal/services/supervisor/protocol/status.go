@@ -49,6 +49,7 @@ type Status struct {
 
 	// These fields are set only by Client.Status, and cover all instances.
 	KeptUpBy  string        `json:"kept_up_by,omitempty"`
+	Saving    bool          `json:"saving,omitempty"` // see lifecycle.Machine.IsSaving
 	Processes int           `json:"processes,omitempty"`
 	CPU       time.Duration `json:"cpu,omitempty"`
 	Memory    int64         `json:"memory,omitempty"`
