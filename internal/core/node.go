@@ -31,6 +31,8 @@ type Node struct {
 	Label string `json:"Label,omitempty" setting:"-"` // the source's name for the node, such as a pod's; for display only
 
 	Local *LocalNode `json:"-" setting:"-"` // nil unless the node is a service of this balancer
+	// OffLimits holds the addresses at which the node's host name is not dialed. It is nil unless an agent on another machine has listed the name.
+	OffLimits BalancerHosts `json:"-" setting:"-"`
 }
 
 const (
@@ -294,6 +296,8 @@ type Target struct {
 	StartedAt mono.Time
 	// OtherAddrs are the further ports of an owner with several. They are tried if Addr refuses connections.
 	OtherAddrs []string
+	// OffLimits is as in Node.
+	OffLimits BalancerHosts
 	// Urgent is set if requests wait for the result of the first check.
 	Urgent bool
 }

@@ -49,7 +49,7 @@ type Options struct {
 	Snapshot *atomic.Pointer[core.Snapshot]
 	// Dial connects to a node using its pool's settings, and sends no data. On error, the Fault
 	// identifies which side is responsible.
-	Dial func(ctx context.Context, addr string, set *core.PoolSettings) (net.Conn, core.Fault, error)
+	Dial func(ctx context.Context, addr string, set *core.PoolSettings, offLimits core.BalancerHosts) (net.Conn, core.Fault, error)
 	// Connections returns this balancer's number of client connections.
 	Connections func() int64
 	// Descriptors is the process's limit on open file descriptors.
@@ -177,7 +177,7 @@ func (r *Relay) forward(stream net.Conn, req ConnectRequest, crowded bool) error
 	if set.ConnectTimeout > 0 {
 		ctx, cancel = context.WithTimeout(ctx, set.ConnectTimeout)
 	}
-	conn, fault, err := r.opts.Dial(ctx, addr, &set)
+	conn, fault, err := r.opts.Dial(ctx, addr, &set, live.OffLimits())
 	cancel()
 	if err != nil {
 		// This balancer advertises the node as reachable, so count the error like any failed

@@ -43,7 +43,7 @@ func open(t *testing.T) *fixture {
 		}}}})
 	var mu sync.Mutex
 	h.Relay = New(Options{Snapshot: &h.snap, Log: slog.New(slog.DiscardHandler), Connections: func() int64 { return 5 },
-		Dial: func(ctx context.Context, addr string, set *core.PoolSettings) (net.Conn, core.Fault, error) {
+		Dial: func(ctx context.Context, addr string, set *core.PoolSettings, _ core.BalancerHosts) (net.Conn, core.Fault, error) {
 			mu.Lock()
 			defer mu.Unlock()
 			h.dialed = append(h.dialed, addr)

@@ -1,10 +1,11 @@
 package control
 
 // An agent chooses its pool and its addresses itself. A pool that lists its own nodes therefore takes none from
-// agents, unless it asks for them. An agent on another machine may name only IP addresses of other machines than
-// the balancers', because a host name or a local address could publish a port or a socket of a balancer.
+// agents, unless it asks for them. An agent on another machine may not name a unix socket or an address of a
+// balancer's machine, because that would publish a port or a socket of the balancer.
 //
-// Each balancer reports which of the addresses in question are its own, so that all admit the same nodes.
+// Each balancer reports which of the addresses in question are its own, so that all admit the same nodes. A host name
+// can resolve differently at any time, so its node is admitted, and each dial checks the address (core.Node.OffLimits).
 
 import (
 	"fmt"
@@ -58,12 +59,9 @@ func (c *clusterState) setOwnHosts(own []netip.Addr) (changed bool) {
 	return changed
 }
 
-// balancerHosts is a set of addresses of the balancers' machines.
-type balancerHosts map[netip.Addr]bool
-
 // balancerHosts includes unreachable balancers, so that the agents beside one keep their nodes while it restarts.
-func (c *clusterState) balancerHosts() balancerHosts {
-	hosts := balancerHosts{}
+func (c *clusterState) balancerHosts() core.BalancerHosts {
+	hosts := core.BalancerHosts{}
 	add := func(gossip string, others []netip.Addr) {
 		hosts[hostOf(gossip)] = true
 		for _, ip := range others {
@@ -80,16 +78,32 @@ func (c *clusterState) balancerHosts() balancerHosts {
 	return hosts
 }
 
-func (h balancerHosts) has(ip netip.Addr) bool { return ip.IsLoopback() || ip.IsUnspecified() || h[ip] }
+// offLimits extends balancerHosts by the addresses of this machine that no agent has named.
+func (w *World) offLimits() core.BalancerHosts {
+	hosts := w.cluster.balancerHosts()
+	if w.machineAddresses != nil {
+		for _, ip := range w.machineAddresses() {
+			hosts[ip] = true
+		}
+	}
+	return hosts
+}
 
-// forbids reports whether an agent may not name an address.
-func (h balancerHosts) forbids(agent *core.Member, address string) bool {
-	isRemote := hostOf(agent.Addr).IsValid() && !h.has(hostOf(agent.Addr))
-	return isRemote && (!hostOf(address).IsValid() || h.has(hostOf(address)))
+func isRemoteAgent(agent *core.Member, hosts core.BalancerHosts) bool {
+	return hostOf(agent.Addr).IsValid() && !hosts.Has(hostOf(agent.Addr))
+}
+
+// isBalancerAddress reports whether an address leads to a balancer's machine, as far as its text shows.
+func isBalancerAddress(address string, hosts core.BalancerHosts) bool {
+	if name, _ := core.SplitHostName(address); name != "" {
+		return name == "localhost"
+	}
+	return !hostOf(address).IsValid() || hosts.Has(hostOf(address))
 }
 
 // admitAgents returns listings without the nodes that their agents may not add, and adds notes about those to leftOut.
-func (c *clusterState) admitAgents(cfg *core.Config, listings []core.Listing, leftOut map[core.PoolID][]string) []core.Listing {
+func (w *World) admitAgents(cfg *core.Config, listings []core.Listing, leftOut map[core.PoolID][]string) []core.Listing {
+	c := &w.cluster
 	isFromAgent := func(l core.Listing) bool {
 		p := c.peers[l.Source.From]
 		return p != nil && l.Source.From != c.self.ID && p.member.Roles&core.Balancer == 0
@@ -99,19 +113,20 @@ func (c *clusterState) admitAgents(cfg *core.Config, listings []core.Listing, le
 	}
 	hosts := c.balancerHosts()
 	closed := c.poolsWithoutAgents(cfg)
+	var offLimits core.BalancerHosts
 	kept := slices.Clone(listings)
 	for i, l := range listings {
 		if !isFromAgent(l) {
 			continue
 		}
-		agent := &c.peers[l.Source.From].member
+		isRemote := isRemoteAgent(&c.peers[l.Source.From].member, hosts)
 		kept[i].Nodes = slices.DeleteFunc(slices.Clone(l.Nodes), func(n core.Node) bool {
 			why := ""
 			switch {
 			case closed[l.Pool]:
 				why = `the pool lists its own nodes; add the entry "agents" to them on every balancer, or correct the agent's --pool`
-			case hosts.forbids(agent, n.Addr):
-				why = fmt.Sprintf("%s could lead to a balancer's own machine; write the IP address of the node's machine in --nodes", n.Addr)
+			case isRemote && isBalancerAddress(n.Addr, hosts):
+				why = fmt.Sprintf("%s leads to a balancer's own machine; write the address of the node's machine in --nodes", n.Addr)
 			default:
 				return false
 			}
@@ -120,6 +135,16 @@ func (c *clusterState) admitAgents(cfg *core.Config, listings []core.Listing, le
 			}
 			return true
 		})
+		for j := range kept[i].Nodes {
+			n := &kept[i].Nodes[j]
+			if !isRemote || hostOf(n.Addr).IsValid() {
+				continue
+			}
+			if offLimits == nil {
+				offLimits = w.offLimits()
+			}
+			n.OffLimits = offLimits
+		}
 	}
 	return kept
 }
@@ -147,7 +172,7 @@ func (c *clusterState) markBalancerAddresses(all []core.Announcer) {
 	for i := range all {
 		a := &all[i]
 		for j := range a.Services {
-			if address := a.Services[j].Addr; hosts.forbids(&a.Member, address) {
+			if address := a.Services[j].Addr; isRemoteAgent(&a.Member, hosts) && isBalancerAddress(address, hosts) {
 				a.OfBalancers = append(a.OfBalancers, address)
 			}
 		}

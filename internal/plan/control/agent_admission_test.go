@@ -27,17 +27,17 @@ func ownsAddresses(list ...string) func() []netip.Addr {
 }
 
 func TestAgentAddsOnlyTheNodesThatItMay(t *testing.T) {
-	const offered = "10.0.0.5:80 10.0.0.1:9999 192.0.2.1:9999 127.0.0.1:80 [::1]:80 app.internal:80 unix:/run/app.sock"
+	const offered = "10.0.0.5:80 10.0.0.1:9999 192.0.2.1:9999 127.0.0.1:80 [::1]:80 localhost:80 app.internal:80 unix:/run/app.sock"
 	for _, c := range []struct {
 		agent    string
 		noAgents bool
 		want     int
 		note     string
 	}{
-		{"10.0.0.5:7946", false, 1, "could lead to a balancer's own machine; write the IP address"},
+		{"10.0.0.5:7946", false, 2, "leads to a balancer's own machine"},
 		{"10.0.0.5:7946", true, 0, `add the entry "agents"`},
-		{"127.0.0.1:7947", false, 7, ""},
-		{"192.0.2.1:7947", false, 7, ""},
+		{"127.0.0.1:7947", false, 8, ""},
+		{"192.0.2.1:7947", false, 8, ""},
 		{"127.0.0.1:7947", true, 0, `add the entry "agents"`},
 	} {
 		self := core.Member{ID: "lb", Roles: core.Balancer, Incarnation: core.Incarnation{1}, Addr: "10.0.0.1:7946"}
@@ -50,6 +50,29 @@ func TestAgentAddsOnlyTheNodesThatItMay(t *testing.T) {
 		notes := strings.Join(p.notes, "\n")
 		if got := len(p.conf.Intent.Nodes) - 1; got != c.want || !strings.Contains(notes, c.note) || (c.note == "" && notes != "") {
 			t.Errorf("agent at %s, NoAgents %t: %d of its nodes are used, with the notes %q; want %d and %q", c.agent, c.noAgents, got, notes, c.want, c.note)
+		}
+	}
+}
+
+func TestHostNameOfARemoteAgentMayNotLeadToABalancer(t *testing.T) {
+	a := core.Member{ID: "a", Roles: core.Balancer, Incarnation: core.Incarnation{1}, Addr: "10.0.0.1:7946"}
+	b := core.Member{ID: "b", Roles: core.Balancer, Incarnation: core.Incarnation{2}, Addr: "10.0.0.2:7946"}
+	for at, isRemote := range map[string]bool{"10.0.0.5:7946": true, "10.0.0.1:7947": false} {
+		agent := core.Member{ID: "app", Roles: core.Agent, Incarnation: core.Incarnation{3}, Addr: at}
+		w := NewWorld(Origin{Self: a, MachineAddresses: ownsAddresses("10.0.0.1", "192.0.2.1")})
+		steps(t, w, Configured{cacheConfig("x")}, MembersChanged{[]core.Member{a, b, agent}}, PeerMessage{b, Lists{}}, PeerMessage{agent, listsOfAgent(agent, "app.internal:80")})
+		nodes := w.poolOf("fn").allNodes
+		targets := w.probeTargets()
+		probed := targets[slices.IndexFunc(targets, func(t core.Target) bool { return t.Node == "app.internal:80" })]
+		for text, isOfBalancer := range map[string]bool{"10.0.0.5": false, "127.0.1.1": true, "::": true, "::ffff:192.0.2.1": true, "10.0.0.2": true} {
+			ip := netip.MustParseAddr(text)
+			want := isRemote && isOfBalancer
+			if got := nodes["app.internal:80"].live.OffLimits().Has(ip); got != want || probed.OffLimits.Has(ip) != want {
+				t.Errorf("agent at %s: %s is off limits for requests: %t, for checks: %t; want %t", at, ip, got, probed.OffLimits.Has(ip), want)
+			}
+			if nodes["x"].live.OffLimits().Has(ip) {
+				t.Errorf("agent at %s: %s is off limits for the file's node", at, ip)
+			}
 		}
 	}
 }

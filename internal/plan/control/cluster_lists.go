@@ -85,7 +85,7 @@ func (c *clusterState) ownLists(cfg *core.Config, listings []core.Listing, tenan
 func (w *World) ClusterConfig() (*core.Config, []core.Listing) {
 	all, listings, _ := w.currentLists(w.cfg, w.listings)
 	listings, notes := w.cluster.withoutListeners(all, listings, w.cluster.ownListeners)
-	listings = w.cluster.admitAgents(all, listings, notes)
+	listings = w.admitAgents(all, listings, notes)
 	return all, listings
 }
 

@@ -310,7 +310,7 @@ func (w *World) probeTargets() []core.Target {
 		for _, n := range p.nodes {
 			if w.isProbed(p, n) {
 				targets = append(targets, core.Target{Pool: p.conf.ID, Node: n.conf.ID, Addr: n.probedAddr(p), Settings: p.probeSettings(n), StartedAt: n.startedAt,
-					OtherAddrs: p.otherAddrs(n), Urgent: p.asksStores()})
+					OtherAddrs: p.otherAddrs(n), OffLimits: n.conf.OffLimits, Urgent: p.asksStores()})
 			}
 		}
 	}

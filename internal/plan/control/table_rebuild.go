@@ -161,7 +161,7 @@ func (w *World) rebuild(now mono.Time, cfg *core.Config, e *core.Edits, listings
 	all, sources, places := w.currentLists(cfg, listings)
 	own := w.findOwnListeners(cfg, sources)
 	sources, leftOut := w.cluster.withoutListeners(all, sources, own)
-	sources = w.cluster.admitAgents(all, sources, leftOut)
+	sources = w.admitAgents(all, sources, leftOut)
 	merged, notes := intent.Merge(all, e, sources, w.overdueAt(now))
 	for id, lines := range leftOut {
 		notes[id] = append(lines, notes[id]...)

@@ -263,7 +263,7 @@ func TestConcurrentDialsShareOneLookupAndReportItsError(t *testing.T) {
 
 func TestDialForRelayUsesTheEnginesResolver(t *testing.T) {
 	e := &Engine{opts: Options{Resolver: &fakeResolver{}}}
-	if _, fault, err := e.Dial(t.Context(), "localhost:0", &core.PoolSettings{}); fault != core.FaultResolve {
+	if _, fault, err := e.Dial(t.Context(), "localhost:0", &core.PoolSettings{}, nil); fault != core.FaultResolve {
 		t.Errorf("Dial = fault %v, error %v; want FaultResolve", fault, err)
 	}
 }

@@ -92,6 +92,25 @@ func TestAForbiddenAddressIsNotDialled(t *testing.T) {
 	}
 }
 
+func TestNameIsNotDialledAtAnAddressThatIsOffLimits(t *testing.T) {
+	hosts := core.BalancerHosts{netip.MustParseAddr("192.0.2.1"): true}
+	for ip, isAllowed := range map[string]bool{"192.0.2.5": true, "192.0.2.1": false, "127.0.1.1": false} {
+		s := newTestLoop(t, nil, slowName+":80")
+		s.snap.Load().Pools[0].Nodes[0].Live.SetOffLimits(hosts)
+		s.resolveTo(ip)
+		s.client(1<<20, getRequest)
+		if got := len(s.dialled) > 0; got != isAllowed {
+			t.Errorf("a request dials %s: %t, want %t", ip, got, isAllowed)
+		}
+		if isAllowed {
+			continue
+		}
+		if err := dialerFor(&core.PoolSettings{}, hosts, 0).Control("tcp", ip+":80", nil); err != errOffLimits {
+			t.Errorf("a relay's dial of %s returns %v, want %v", ip, err, errOffLimits)
+		}
+	}
+}
+
 func TestAnAddressKeepsItsZone(t *testing.T) {
 	for addr, want := range map[string]uint32{"[::1]:80": 0, "[::1%lo]:80": 1, "[::1%7]:80": 7} {
 		if got := (&kernel.Target{Addr: netip.MustParseAddrPort(addr)}).Zone(); got != want {

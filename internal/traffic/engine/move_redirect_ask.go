@@ -66,7 +66,7 @@ func (a *callbackCaller) ask(how *core.Redirect, question []byte, client *conn, 
 }
 
 func (e *Engine) newCallbackClient() *http.Client {
-	dialer := dialerFor(&core.PoolSettings{}, 0) // refuses addresses for which core.Forbidden is true
+	dialer := dialerFor(&core.PoolSettings{}, nil, 0) // refuses addresses for which core.Forbidden is true
 	dialer.Timeout = 5 * time.Second
 	transport := &http.Transport{MaxConnsPerHost: maxCallbackConns, MaxIdleConnsPerHost: maxCallbackConns, IdleConnTimeout: 30 * time.Second,
 		DialContext: dialer.DialContext, TLSHandshakeTimeout: 5 * time.Second,

@@ -86,7 +86,7 @@ func (e *Engine) cancelAtAll(targets []proxy.CancelTarget, request []byte) (reac
 func (e *Engine) cancelAt(ctx context.Context, to *proxy.CancelTarget, request []byte) error {
 	ctx, cancel := context.WithTimeout(ctx, cancelNodeTimeout)
 	defer cancel()
-	node, _, err := e.Dial(ctx, to.Addr, to.Settings)
+	node, _, err := e.Dial(ctx, to.Addr, to.Settings, to.OffLimits)
 	if err != nil {
 		return err
 	}

@@ -322,6 +322,9 @@ func dialer(t *core.Target) *net.Dialer {
 		if err := refuseForbidden(network, addr, c); err != nil && !t.Settings.AllowLinkLocal {
 			return err
 		}
+		if to, _ := netip.ParseAddrPort(addr); t.OffLimits.Has(to.Addr()) {
+			return forbiddenError{to.Addr(), "on a balancer's machine, but the node's agent is not"}
+		}
 		if isBare(t) && strings.HasPrefix(network, "tcp") {
 			return c.Control(func(socket uintptr) { withholdAck(int(socket)) })
 		}
@@ -345,15 +348,18 @@ func refuseForbidden(network, addr string, _ syscall.RawConn) error {
 		return fmt.Errorf("read address to dial: %w", err)
 	}
 	if core.Forbidden(a.Addr()) {
-		return forbiddenError{a.Addr()}
+		return forbiddenError{a.Addr(), "a link-local or metadata address, which is not dialled"}
 	}
 	return nil
 }
 
-type forbiddenError struct{ addr netip.Addr }
+type forbiddenError struct {
+	addr netip.Addr
+	why  string
+}
 
 func (e forbiddenError) Error() string {
-	return e.addr.String() + " is a link-local or metadata address, which is not dialled"
+	return e.addr.String() + " is " + e.why
 }
 
 // explain returns a readable error that names the failed step and its cause. It omits addresses,

@@ -222,6 +222,13 @@ func TestForbiddenAddressesAreNotProbed(t *testing.T) {
 	}
 }
 
+func TestNameIsNotProbedAtAnAddressThatIsOffLimits(t *testing.T) {
+	target := &core.Target{OffLimits: core.BalancerHosts{}}
+	err := dialer(target).Control("tcp", "127.0.1.1:80", nil)
+	reason := explain(t.Context(), target, "connect", &net.OpError{Op: "dial", Err: err})
+	want(t, "reason", reason.Error(), "connect: 127.0.1.1 is on a balancer's machine, but the node's agent is not")
+}
+
 func TestUnixSocketsAreProbed(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "n.sock")
 	tg := httpTarget("unix:" + path)
