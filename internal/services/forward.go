@@ -59,6 +59,16 @@ func (f *forwards) giveBack(client net.Conn) {
 	reset(client)
 }
 
+// giveBackAny is like giveBack, but also forwards a client of another host. That client has not connected to loopback, so
+// the kernel does not choose loopback as the source.
+func (f *forwards) giveBackAny(client net.Conn) {
+	if ipOf(client.LocalAddr()).IsLoopback() {
+		f.giveBack(client)
+		return
+	}
+	f.run(client, nil, client.LocalAddr().String())
+}
+
 func reset(c net.Conn) {
 	c.(*net.TCPConn).SetLinger(0)
 	c.Close()

@@ -52,6 +52,7 @@ func (s *Services) share(old, status *protocol.Status) {
 	if isReady(status) {
 		l.Unaccepted.Store(nil) // the instance may have been added again, and ports are reused
 	}
+	s.setOwnAddress(status)
 	l.Unready.Store(!isReady(status))
 	if old.ID == "" || isAwake(old) != isAwake(status) {
 		l.Asleep.Store(!isAwake(status))

@@ -1,9 +1,12 @@
 package services
 
 import (
+	"context"
 	"net"
 	"net/netip"
 	"time"
+
+	"roost/internal/services/supervisor/protocol"
 )
 
 // addressLife is how long relaySource uses an address before it lists the interfaces again.
@@ -12,7 +15,7 @@ const addressLife = 5 * time.Second
 // relaySource chooses the address from which a client is relayed to its program. Programs such as Redis trust
 // loopback, so a client from another host must not appear to come from there.
 type relaySource struct {
-	machine func() ([]net.Addr, error) // as net.InterfaceAddrs
+	machine func() ([]net.Addr, error) // nil means net.InterfaceAddrs
 	own     netip.Addr                 // an IPv4 address of this machine, for IPv6 clients
 	foundAt time.Time
 }
@@ -37,6 +40,9 @@ func (s *relaySource) ownAddress() netip.Addr {
 	}
 	s.foundAt = time.Now()
 	s.own = netip.AddrFrom4([4]byte{127, 0, 0, 2})
+	if s.machine == nil {
+		s.machine = net.InterfaceAddrs
+	}
 	all, _ := s.machine()
 	for _, a := range all {
 		if p, err := netip.ParsePrefix(a.String()); err == nil && p.Addr().Is4() && p.Addr().IsGlobalUnicast() {
@@ -45,6 +51,29 @@ func (s *relaySource) ownAddress() netip.Addr {
 		}
 	}
 	return s.own
+}
+
+// shareOwnAddress keeps core.LocalNode.OwnAddress current for the instances behind pools, until ctx is done.
+func (s *Services) shareOwnAddress(ctx context.Context) {
+	for tick := time.Tick(addressLife); ; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick:
+		}
+		s.mu.Lock()
+		for _, status := range s.states {
+			s.setOwnAddress(&status)
+		}
+		s.mu.Unlock()
+	}
+}
+
+// setOwnAddress sets core.LocalNode.OwnAddress if the service is behind a pool. The caller holds s.mu.
+func (s *Services) setOwnAddress(status *protocol.Status) {
+	if status.Pooled {
+		s.local(status.ID).OwnAddress.Store(new(s.source.ownAddress()))
+	}
 }
 
 func ipOf(a net.Addr) netip.Addr {

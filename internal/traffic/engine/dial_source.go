@@ -59,3 +59,26 @@ func sourceFor(to netip.Addr, sources []netip.Addr, n uint64) netip.Addr {
 func outOfPorts(errno syscall.Errno) bool {
 	return errno == syscall.EADDRNOTAVAIL || errno == syscall.EADDRINUSE
 }
+
+// sourceForService returns the source address for a TCP connection to a local service, or the zero Addr if any will do.
+// Programs such as Redis trust loopback, so a client of another host must not appear to come from there. With HTTP or a
+// PROXY header the program gets the client's address, and usually accepts that only from loopback.
+func (l *loop) sourceForService(d *dialing) netip.Addr {
+	if d.tunnel == nil || d.settings.SendProxy != 0 || !d.target.Addr.IsValid() {
+		return netip.Addr{}
+	}
+	local := d.attempt.Live.Local.Load()
+	client := d.tunnel.session.peer.Addr
+	if local == nil || !client.IsValid() || client.IsLoopback() {
+		return netip.Addr{}
+	}
+	if socket := d.client.socket(); socket != nil {
+		if to := l.kernel.LocalAddr(socket.fd).Addr(); to.Is4() && !to.IsLoopback() {
+			return to
+		}
+	}
+	if own := local.OwnAddress.Load(); own != nil {
+		return *own
+	}
+	return netip.Addr{}
+}

@@ -3,6 +3,7 @@
 package engine
 
 import (
+	"io"
 	"log/slog"
 	"net"
 	"net/netip"
@@ -101,5 +102,39 @@ func TestNodesSeeConfiguredSourceAddresses(t *testing.T) {
 	_, br := p.dial("")
 	if from, err := br.ReadString(':'); from != "127.0.0.2:" {
 		t.Errorf("the node saw the source address %q, error %v; want 127.0.0.2", from, err)
+	}
+}
+
+func TestServiceDoesNotSeeARemoteTCPClientAsLocalhost(t *testing.T) {
+	for _, c := range []struct {
+		client    string
+		isService bool
+		sendProxy uint8
+		want      string
+	}{
+		{"192.0.2.1", true, 0, "127.0.0.2:"},
+		{"127.0.0.1", true, 0, "127.0.0.1:"},
+		{"192.0.2.1", true, 1, "127.0.0.1:"},
+		{"192.0.2.1", false, 0, "127.0.0.1:"},
+	} {
+		p := startProxy(t, func(s *setup) {
+			serveTCP(s)
+			s.listener.ProxyProtocol = true
+			s.listener.Trust = everywhere
+			s.pool.SendProxy = c.sendProxy
+		}, node(t, func(c *net.TCPConn, _ int) {
+			c.Write([]byte(c.RemoteAddr().String()))
+			io.Copy(io.Discard, c)
+		}))
+		if c.isService {
+			local := &core.LocalNode{}
+			local.OwnAddress.Store(new(netip.MustParseAddr("127.0.0.2")))
+			p.snap.Load().Pools[0].Nodes[0].Live.Local.Store(local)
+		}
+		conn, br := p.dial("PROXY TCP4 " + c.client + " 198.51.100.2 12345 443\r\n")
+		if from, err := br.ReadString(':'); from != c.want {
+			t.Errorf("%+v: the node saw the source address %q, error %v", c, from, err)
+		}
+		conn.Close()
 	}
 }
