@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
+	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -120,7 +121,7 @@ func inspect(sockets map[uint32]holder, port uint16, processes []int) activity {
 		default:
 			found.uploaded += info.Bytes_sent
 			found.uploads = found.uploads || info.Notsent_bytes > 0
-			if awaitsResponse(info) {
+			if awaitsResponse(info, c.remote.Port()) {
 				found.awaited = max(found.awaited, c.remote.String()) // the same one each time
 			}
 		}
@@ -128,11 +129,28 @@ func inspect(sockets map[uint32]holder, port uint16, processes []int) activity {
 	return found
 }
 
-// awaitsResponse reports whether the last data on an outbound connection was sent, and the server can still respond.
-func awaitsResponse(info *unix.TCPInfo) bool {
+// awaitsResponse reports whether a request on an outbound connection seems to have no response yet, and the server can still send one.
+func awaitsResponse(info *unix.TCPInfo, port uint16) bool {
 	isOpen := info.State == unix.BPF_TCP_ESTABLISHED || info.State == unix.BPF_TCP_FIN_WAIT2
 	sentLast := info.Last_data_sent < info.Last_data_recv || info.Bytes_received == 0
-	return isOpen && info.Bytes_sent > 0 && sentLast
+	return isOpen && info.Bytes_sent > 0 && (sentLast || (port == httpsPort && hasOnlyGreeted(info)))
+}
+
+const (
+	httpsPort = 443
+	// maxGreeting is the most that a TLS server sends before its first response, including the certificates.
+	maxGreeting = 16 << 10
+	// greetingDelay is how long the server may take for its session tickets, besides the round trip.
+	greetingDelay = 100 * time.Millisecond
+)
+
+// hasOnlyGreeted reports whether the server may have sent no more than its handshake. TLS 1.3 sends session tickets, and HTTP/2
+// its settings, one round trip after the first request. A quick and small response looks the same, which only delays a stop
+// until the connection closes. On other ports that would be true of every pooled connection to a database.
+func hasOnlyGreeted(info *unix.TCPInfo) bool {
+	delay := time.Duration(int64(info.Last_data_sent)-int64(info.Last_data_recv)) * time.Millisecond
+	roundTrip := time.Duration(info.Rtt) * time.Microsecond
+	return info.Bytes_received <= maxGreeting && delay <= 2*roundTrip+greetingDelay
 }
 
 // isUnixClient reports whether a unix socket was accepted from another program. An accepted socket

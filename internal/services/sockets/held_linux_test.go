@@ -89,3 +89,23 @@ func TestKeepAliveIsSetForClients(t *testing.T) {
 		t.Errorf("KeepAlive enabled probes on %d sockets, want 1 (the client's)", probed)
 	}
 }
+
+func TestSessionTicketsAreNoResponse(t *testing.T) {
+	for name, c := range map[string]struct {
+		port     uint16
+		delay    uint32 // from the last sent to the last received data, in milliseconds
+		received uint64
+		want     bool
+	}{
+		"tickets":                   {443, 90, 5000, true},
+		"a slow response":           {443, 900, 5000, false},
+		"a large response":          {443, 90, 50000, false},
+		"a response of a database":  {5432, 90, 5000, false},
+		"the request was sent last": {5432, 0, 0, true},
+	} {
+		info := unix.TCPInfo{State: unix.BPF_TCP_ESTABLISHED, Rtt: 80000, Bytes_sent: 2000, Bytes_received: c.received, Last_data_sent: 60000, Last_data_recv: 60000 - c.delay}
+		if got := awaitsResponse(&info, c.port); got != c.want {
+			t.Errorf("%s: awaitsResponse = %t, want %t", name, got, c.want)
+		}
+	}
+}
