@@ -26,6 +26,7 @@ func (d *deployedService) awaitFile(t *testing.T, name string) {
 func TestBrowserSeesAPageWhileAServiceStarts(t *testing.T) {
 	t.Parallel()
 	page := startChromium(t).newTab(t)
+	page.call("Emulation.setUserAgentOverride", cdp{"userAgent": "Mozilla/5.0 Chrome/140.0.0.0"}, nil) // a headless browser waits
 	d := newDeployedService(t, true, nil)
 	d.replaceProgram(t, `const fs = require("fs"); let visits = 0
 const server = require("http").createServer((q, a) => a.end(q.url == "/once" ? "visit " + ++visits : "other"))

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"errors"
+	"strings"
 	"time"
 
 	"roost/internal/core/mono"
@@ -40,17 +41,23 @@ func (x *Exchange) HasWaitedForStart(now mono.Time) bool {
 	return now.Sub(x.Record.Start) >= startingWait
 }
 
-// isNavigation reports whether a browser is loading a page. Accept does not show that, because many programs list text/html.
+// isNavigation reports whether a person's browser is loading a page. Accept does not show that, because many programs list text/html.
 // Browsers send Sec-Fetch-Mode only over HTTPS and to localhost.
 func (x *Exchange) isNavigation() bool {
 	isPlainGet := x.method == h1.GET && x.BodyDone() && !x.upgrade
-	if !isPlainGet || x.InSubrequest() || x.sendToAll {
+	if !isPlainGet || x.InSubrequest() || x.sendToAll || !isWatchedBrowser(fieldValue(x.head, x.text, "user-agent")) {
 		return false
 	}
 	if mode := fieldValue(x.head, x.text, "sec-fetch-mode"); mode != "" {
 		return mode == "navigate"
 	}
 	return fieldValue(x.head, x.text, "upgrade-insecure-requests") == "1"
+}
+
+// isWatchedBrowser reports whether a User-Agent is that of a browser with a window. A headless one would take
+// the page for the result, and save it as a screenshot or a PDF.
+func isWatchedBrowser(userAgent string) bool {
+	return strings.HasPrefix(userAgent, "Mozilla/") && !strings.Contains(userAgent, "Headless")
 }
 
 func startingReply() LocalReply {
