@@ -64,7 +64,7 @@ func TestSourceAddressesMultiplyLocalPorts(t *testing.T) {
 		"epoll": onKernel(func() (kernel.Kernel, error) { return kernel.Open(slog.New(slog.DiscardHandler)) }),
 		"poll":  onKernel(openPlainPoll),
 		"Dial": func(t *testing.T, addr string, from []netip.Addr) core.Fault {
-			c, fault, err := new(Engine).Dial(t.Context(), addr, &core.PoolSettings{Source: &from})
+			c, fault, err := new(Engine).Dial(t.Context(), addr, &core.PoolSettings{Source: &from}, nil)
 			if err == nil {
 				t.Cleanup(func() { c.Close() })
 			}
