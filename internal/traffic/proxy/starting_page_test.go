@@ -15,7 +15,7 @@ func TestOnlyABrowserWithAWindowGetsTheStartingPage(t *testing.T) {
 		"python-requests/2.32.3":                                                 false,
 	} {
 		for _, field := range []string{"Sec-Fetch-Mode: navigate", "Upgrade-Insecure-Requests: 1"} {
-			s := newSite(t, core.OnMissing(0))
+			s := newSite(t, core.MissingBalance)
 			s.begin("", field, "User-Agent: "+userAgent)
 			if got := s.x.isNavigation(); got != want {
 				t.Errorf("isNavigation with %q from %q = %t, want %t", field, userAgent, got, want)
