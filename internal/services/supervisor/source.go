@@ -13,8 +13,10 @@ import (
 func SourceFor(client net.Conn, target string) (netip.Addr, bool) {
 	to, err := netip.ParseAddrPort(target)
 	from := addressOf(client.RemoteAddr()).Addr()
+	local := addressOf(client.LocalAddr()).Addr()
+	isOnThisHost := sockets.IsLocal(from, local) || local.IsLoopback() // a pool may connect to loopback from any address
 	switch {
-	case err != nil || !from.IsValid() || !sockets.IsLocal(from, addressOf(client.LocalAddr()).Addr()):
+	case err != nil || !from.IsValid() || !isOnThisHost:
 		return netip.Addr{}, false
 	case from.Is4() == to.Addr().Is4():
 		return from, true

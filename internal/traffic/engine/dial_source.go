@@ -64,7 +64,7 @@ func outOfPorts(errno syscall.Errno) bool {
 // Programs such as Redis trust loopback, so a client of another host must not appear to come from there. With HTTP or a
 // PROXY header the program gets the client's address, and usually accepts that only from loopback.
 func (l *loop) sourceForService(d *dialing) netip.Addr {
-	if d.tunnel == nil || d.settings.SendProxy != 0 || !d.target.Addr.IsValid() {
+	if d.tunnel == nil || d.settings.SendProxy != 0 || !d.target.Addr.Addr().Is4() {
 		return netip.Addr{}
 	}
 	local := d.attempt.Live.Local.Load()
