@@ -4,13 +4,20 @@ import (
 	"cmp"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"runtime"
 	"strings"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"roost/internal/testkit/porttest"
+	"roost/internal/testkit/waittest"
 )
 
 // sessionSite is HAProxy with a rendered file, in front of nodes that respond with their name.
@@ -145,6 +152,45 @@ func TestRenderedHAProxyCookieHasItsAttributes(t *testing.T) {
 	}
 }
 
+func TestRenderedHAProxyKeepsLearnedSessionsAcrossAReload(t *testing.T) {
+	t.Parallel()
+	if runtime.GOOS != "linux" {
+		t.Skip("only Linux has abstract sockets")
+	}
+	dir := t.TempDir()
+	site := sessionSite{t, porttest.Free(t)}
+	nodes := loginNodes(t, "a", "b", "c")
+	render := func(nodes []string) string {
+		file, _ := writeRendered(t, "haproxy", dir, fmt.Sprintf(`
+listeners: { web: { address: %q } }
+routes: [ { key: "cookie:sid" } ]
+pools: { app: { nodes: [ %s ] } }
+`, site.addr, strings.Join(nodes, ", ")))
+		return file
+	}
+	socket := filepath.Join(shortDir(t), "stats")
+	global := filepath.Join(dir, "global.cfg")
+	if err := os.WriteFile(global, []byte("global\n\tstats socket "+socket+"\n"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	haproxy := start(t, exec.Command(program(t, "haproxy"), "-W", "-db", "-f", global, "-f", render(nodes[1:])))
+	haproxy.listens(t, site.addr)
+	waittest.For(t, "HAProxy to stop waiting for a predecessor, before which it hands nothing over", func() bool { return hasResynced(socket) })
+	sessions := map[string]string{}
+	for range 20 {
+		node, cookie := site.send("POST", "/login")
+		sessions[cookieField(cookie)] = node
+	}
+	render(nodes)
+	haproxy.signal(t, syscall.SIGUSR2)
+	haproxy.stderr.await(t, 1, "the end of the old worker", func(line string) bool { return strings.Contains(line, "Former worker") })
+	for cookie, was := range sessions {
+		if node, _ := site.send("GET", "/", cookie, "Connection: close"); node != was {
+			t.Errorf("after the reload, the session with %s is on node %s, want %s", cookie, node, was)
+		}
+	}
+}
+
 func TestRenderedHAProxyLearnsTheApplicationsCookie(t *testing.T) {
 	t.Parallel()
 	nodes := loginNodes(t, "a", "b", "c")
@@ -165,4 +211,20 @@ func TestRenderedHAProxyLearnsTheApplicationsCookie(t *testing.T) {
 			t.Errorf("%s: sessions started on %v, want all 3 nodes", route, used)
 		}
 	}
+}
+
+// hasResynced reports whether the HAProxy at a stats socket has finished the first synchronization of its peers.
+func hasResynced(socket string) bool {
+	c, err := net.Dial("unix", socket)
+	if err != nil {
+		return false
+	}
+	defer c.Close()
+	io.WriteString(c, "show peers\n")
+	text, _ := io.ReadAll(c)
+	_, rest, _ := strings.Cut(string(text), " flags=")
+	var flags uint
+	fmt.Sscanf(rest, "0x%x", &flags)
+	const localAndRemote = 3
+	return flags&localAndRemote == localAndRemote
 }

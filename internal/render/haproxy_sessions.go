@@ -123,7 +123,7 @@ func (h *haproxy) rememberSessions(pool int) {
 		return
 	}
 	r := h.cfg.Routes[i]
-	h.note("\t", "pool %s: HAProxy remembers the nodes of the cookies that an application sets, and of other keys, on each machine separately and only until it is reloaded", p.ID)
+	h.note("\t", "pool %s: HAProxy remembers the nodes of the cookies that an application sets, and of other keys, on each machine separately, and across a reload but not a restart", p.ID)
 
 	// The backends for the ports of a pool share one table.
 	id := string(p.ID)
@@ -135,7 +135,7 @@ func (h *haproxy) rememberSessions(pool int) {
 		table = " table " + owner
 	} else {
 		h.stickTables[id] = h.names[pool]
-		h.line("\tstick-table type binary len 20 size 200k expire %s", duration(max(p.Settings.Remember, keymemory.KeepIdleSessions)))
+		h.line("\tstick-table type binary len 20 size 200k expire %s%s", duration(max(p.Settings.Remember, keymemory.KeepIdleSessions)), h.peersOption())
 	}
 	h.line("\tstick on var(txn.roost_key),sha1%s", table) // a digest has a fixed length, and is no credential
 	for i := range r.Learns {
@@ -147,4 +147,26 @@ func (h *haproxy) rememberSessions(pool int) {
 			h.note("\t", "pool %s: the key %q is not learned from responses, so an ID that a node issues may miss that node", p.ID, k.Text)
 		}
 	}
+}
+
+const peersSection = "roost_sessions"
+
+func (h *haproxy) hasPeers() bool { return !h.machine.NotLinux && len(h.cfg.Listeners) > 0 }
+
+func (h *haproxy) peersOption() string {
+	if !h.hasPeers() {
+		return ""
+	}
+	return " peers " + peersSection
+}
+
+// peers writes the section by which a reload hands the stick tables to the new process. An abstract socket is reachable
+// from a chroot. Its name follows from a listener's address, which no other HAProxy of the machine has.
+func (h *haproxy) peers() {
+	if len(h.stickTables) == 0 || !h.hasPeers() {
+		return
+	}
+	first := slices.MinFunc(h.cfg.Listeners, func(a, b core.Listener) int { return strings.Compare(a.Name, b.Name) })
+	digest := sha256.Sum256([]byte(first.Address))
+	h.line("\npeers %s\n\tpeer \"${HAPROXY_LOCALPEER}\" abns@roost-%x", peersSection, digest[:8])
 }

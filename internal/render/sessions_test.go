@@ -29,7 +29,7 @@ pools: { app: { `+pool+` } }
 
 func TestUnsupportedAffinitySettingsAreNoted(t *testing.T) {
 	for _, c := range []struct{ routes, pool, nginx, haproxy string }{
-		{ownCookie, "", "set_cookie is not applied", "only until it is reloaded"},
+		{ownCookie, "", "set_cookie is not applied", "across a reload but not a restart"},
 		{ownCookie, "keeps: cache", "set_cookie is not applied", "set_cookie is not applied"},
 		{`{ key: "cookie:sid" }`, "", "keeps: sessions is not applied", "on each machine separately"},
 		{`{ key: "header:X-Job" }`, "keeps: sessions", "keeps: sessions is not applied", "is not learned from responses"},

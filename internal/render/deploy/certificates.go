@@ -8,6 +8,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"time"
 
@@ -31,7 +32,7 @@ func ownDir(cfg *core.Config) string { return filepath.Join(cfg.State, "render")
 // inspectCertificates returns a Machine with only the certificates of r's listeners. source may be
 // nil.
 func inspectCertificates(cfg *core.Config, r *core.Render, source Automatic) render.Machine {
-	m := render.Machine{Certified: certificateNames(cfg)}
+	m := render.Machine{Certified: certificateNames(cfg), NotLinux: runtime.GOOS != "linux"}
 	sum := sha256.New()
 	found := false
 	for i := range cfg.Listeners {
