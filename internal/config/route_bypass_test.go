@@ -70,7 +70,7 @@ func TestEarlierRouteMustBeAnExceptionFromARestriction(t *testing.T) {
 		{"host: a.test, " + admin, "pool: app", admin, allow, false},
 		{"path: /api/*", "pool: app", "path: [ /admin/*, /api/admin/* ]", allow, true},
 		{"path: /admin/logo.png", "pool: app", admin, allow, false},
-		{"path: '/admin/{rest...}'", "pool: app", "path: /admin", allow, false},
+		{"path: '/admin/{name}/*'", "pool: app", "path: /admin", allow, false},
 		{"path: /healthz", "pool: app", "host: a.test", allow, false},
 		{"path: '/{tenant}/public/*'", "pool: app", admin, allow, true},
 		{"path: '/{tenant}/public/*'", "pool: other", admin, allow, false},

@@ -1,7 +1,7 @@
 package route
 
 // Servers often pass the paths below a page to that page: PHP runs /tool.php for /tool.php/x. People also write
-// /admin and mean all of it. A route that keeps clients out therefore covers the paths below its own.
+// /admin and mean all of it. A route that conceals its pages therefore covers the paths below its own.
 
 import (
 	"slices"
@@ -13,7 +13,7 @@ import (
 // so that it exempts them from all that a later route with the same patterns covers.
 func CoverSubtrees(rt *core.Route) {
 	mayExempt := rt.Match.Clients != nil && !Restricts(rt)
-	if !KeepsOut(rt) && !mayExempt {
+	if !Conceals(rt) && !mayExempt {
 		return
 	}
 	for i := range rt.Match.Paths {

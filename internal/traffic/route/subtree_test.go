@@ -76,3 +76,26 @@ func TestExceptionFromAnAllowListDoesNotReachThePagesBelowIt(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyResponsesThatDenyAccessCoverThePathsBelow(t *testing.T) {
+	for status, want := range map[uint16]string{401: "/blog", 403: "/blog", 404: "/blog", 400: "last", 405: "last", 410: "last", 503: "last"} {
+		rt := routeFor(t, "/blog")
+		rt.Reply = &core.Reply{Status: status}
+		CoverSubtrees(rt)
+		if got := Match(listenerWith(rt), request("GET", "h", "/blog/post", nil)).Name; got != want {
+			t.Errorf("with status %d for /blog: Match(/blog/post) = route %s, want %s", status, got, want)
+		}
+	}
+}
+
+func TestExceptionOpensThePathsBelowAndKeepsTheListingClosed(t *testing.T) {
+	listing := routeFor(t, "/x")
+	listing.Reply = &core.Reply{Status: 403}
+	CoverSubtrees(listing)
+	lv := listenerWith(routeFor(t, "/x/{name}/*"), listing)
+	for target, want := range map[string]string{"/x": "/x", "/x/": "/x", "/x//": "/x", "/x/a": "/x/{name}/*", "/x/a/b": "/x/{name}/*"} {
+		if got := Match(lv, request("GET", "h", target, nil)).Name; got != want {
+			t.Errorf("Match(%s) = route %s, want %s", target, got, want)
+		}
+	}
+}
