@@ -319,6 +319,7 @@ func (x *Extended) Config() *core.Config {
 			l.Routes = slices.Insert(slices.Clone(l.Routes), x.base.listeners[l.Name].first, routes...)
 			l.NeedsSNI = l.Settings.Protocol == core.ServesTCP
 			l.Settings.Restricted = slices.ContainsFunc(l.Routes, route.Restricts)
+			route.MarkPathFields(routes, l.Routes) // the file's own routes are shared, and must not change
 			route.Index(l)
 		}
 	}

@@ -123,3 +123,30 @@ func TestOpenRouteBelowARestrictedPathGetsAWarning(t *testing.T) {
 		t.Errorf("diagnostics %q, want %q", got, want)
 	}
 }
+
+func TestFieldsThatNameAnotherPathAreDroppedOnlyWhereTheyCouldBypassARestriction(t *testing.T) {
+	const allow, app = "allow: 10.0.0.0/8, pool: app }, ", "{ pool: app }"
+	for routes, want := range map[string]string{
+		"{ rate: 9/s, pool: app }":                                                                  "[false]",
+		"{ match: { path: /login }, rate: 9/s, pool: app }, " + app:                                 "[false false]",
+		"{ match: { path: /verify }, pool: app }, { respond: 404 }":                                 "[false false]",
+		"{ match: { path: /verify }, " + allow + "{ respond: 404 }":                                 "[false false]",
+		"{ match: { path: /old }, respond: 410 }, " + app:                                           "[false false]",
+		"{ match: { path: /admin }, respond: 404 }, " + app:                                         "[false true]",
+		"{ match: { path: /admin }, " + allow + "{ match: { path: /verify }, pool: other }, " + app: "[false false true]",
+		"{ match: { path: /healthz }, pool: app }, { " + allow:                                      "[true false]",
+		"{ match: { host: a.test, path: /x }, respond: 403 }, { match: { host: a.test }, pool: app }, { match: { host: b.test }, pool: other }": "[false true false]",
+	} {
+		cfg, diags := Parse("roost.yaml", []byte("routes: [ "+routes+" ]\npools: { app: { nodes: 10.0.0.1:80 }, other: { nodes: 10.0.0.2:80 } }"))
+		if cfg == nil {
+			t.Fatalf("routes %s: %v", routes, diags)
+		}
+		var got []bool
+		for _, rt := range cfg.Listeners[0].Routes {
+			got = append(got, rt.DropsPathFields)
+		}
+		if fmt.Sprint(got) != want {
+			t.Errorf("routes %s: DropsPathFields = %v, want %s", routes, got, want)
+		}
+	}
+}

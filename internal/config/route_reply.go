@@ -214,6 +214,7 @@ func deriveFromRoutes(l *core.Listener) {
 	s := &l.Settings
 	s.Restricted = slices.ContainsFunc(l.Routes, route.Restricts)
 	route.MarkRewrites(l.Routes)
+	route.MarkPathFields(l.Routes, l.Routes)
 	s.RequestIDs = strings.Contains(s.ErrorPage, "{request_id}") || route.UsesSource(&s.Headers, core.FromRequestID) ||
 		slices.ContainsFunc(l.Routes, func(r *core.Route) bool { return route.UsesSource(&r.Headers, core.FromRequestID) })
 }

@@ -25,22 +25,15 @@ func (all *RuleErrors) refuseAuth(l *core.Listener, rendersBasic bool) {
 	}
 }
 
-// withReservedRules returns a copy of cfg in which header rules remove the Reserved fields of each route. On a
-// listener with restrictions, they also remove the fields that name another path.
+// withReservedRules returns a copy of cfg in which header rules remove the removedFields of each route.
 func withReservedRules(cfg *core.Config) *core.Config {
 	result := *cfg
 	result.Listeners = slices.Clone(cfg.Listeners)
 	for i := range result.Listeners {
 		l := &result.Listeners[i]
 		l.Routes = slices.Clone(l.Routes)
-		for _, name := range [...]string{"X-Rewrite-URL", "X-Original-URL"} {
-			rules := l.Settings.Headers.Request
-			if slices.ContainsFunc(l.Routes, route.Restricts) && !redirectsAll(l) && !replacesField(rules, name) {
-				l.Settings.Headers.Request = slices.Concat([]core.HeaderRule{{Name: name}}, rules)
-			}
-		}
 		for j, r := range l.Routes {
-			for _, name := range r.Reserved {
+			for _, name := range removedFields(r) {
 				if !replacesField(l.Settings.Headers.Request, name) && !replacesField(r.Headers.Request, name) {
 					edited := *l.Routes[j]
 					edited.Headers.Request = slices.Concat([]core.HeaderRule{{Name: name}}, edited.Headers.Request)
@@ -50,6 +43,14 @@ func withReservedRules(cfg *core.Config) *core.Config {
 		}
 	}
 	return &result
+}
+
+// removedFields returns the client's fields that r does not forward.
+func removedFields(r *core.Route) []string {
+	if r.DropsPathFields {
+		return append(slices.Clip(r.Reserved), "X-Rewrite-URL", "X-Original-URL")
+	}
+	return r.Reserved
 }
 
 func replacesField(rules []core.HeaderRule, name string) bool {

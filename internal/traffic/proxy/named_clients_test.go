@@ -65,7 +65,7 @@ func TestFieldsThatNameAnotherPathAreRemovedOnlyWhereAPathIsRestricted(t *testin
 	if got := worldWith(t, withAllow(newRoute(t, "/admin/*", ""))).request(text); strings.Contains(got, "/admin") {
 		t.Errorf("with a restriction, the node gets\n%swant neither field", got)
 	}
-	if got := newWorld(t).request(text); strings.Count(got, "/admin") != 2 {
-		t.Errorf("without a restriction, the node gets\n%swant both fields", got)
+	if got := worldWith(t, withRate(newRoute(t, "/*", ""), perMinute(9, false))).request(text); strings.Count(got, "/admin") != 2 {
+		t.Errorf("with only a rate limit, the node gets\n%swant both fields", got)
 	}
 }

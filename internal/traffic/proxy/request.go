@@ -42,7 +42,7 @@ func (x *Exchange) AppendRequest(dst []byte) []byte {
 		case f.ID == h1.MaxForwards && (h.Method == h1.OPTIONS || h.Method == h1.TRACE):
 			dst = appendHops(lines.Flush(dst), f.Name.In(t), f.Value.In(t))
 		case f.ID == h1.Other && isForwardingField(f.Name.In(t)) && (!x.trustsX() || hasOddPunctuation(f.Name.In(t))):
-		case x.listener.Settings.Restricted && namesOtherPath(f.Name.In(t)):
+		case x.Record.Route.DropsPathFields && route.NamesOtherPath(f.Name.In(t)):
 		case namedInConnection(h, t, f):
 		case x.Switched && x.isRuledOutField(f.Name.In(t)):
 		case plain && equalFold(f.Name.In(t), "accept-encoding"):

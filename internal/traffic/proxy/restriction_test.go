@@ -67,6 +67,7 @@ func (w *world) setRoutes(routes ...*core.Route) {
 	routes = append(routes, newRoute(w.t, "", ""))
 	rate.Compile(routes)
 	route.MarkRewrites(routes)
+	route.MarkPathFields(routes, routes)
 	w.snap.Listeners[0].Routes, w.set().Restricted = routes, true
 }
 

@@ -3,7 +3,6 @@ package route
 // This file applies restrictions to the path that a node gets after a rewrite.
 
 import (
-	"slices"
 	"strings"
 
 	"roost/internal/core"
@@ -28,8 +27,7 @@ func MarkRewrites(routes []*core.Route) {
 // restrictsNodePaths reports whether rt restricts some, but not all, of the paths that nodes get. The
 // patterns of a route with a rewrite describe other paths.
 func restrictsNodePaths(rt *core.Route) bool {
-	return Restricts(rt) && rt.Rewrite == nil && (rt.Reply == nil || refusesAll(rt)) &&
-		slices.ContainsFunc(rt.Match.Paths, SelectsSomePaths)
+	return Restricts(rt) && rt.Rewrite == nil && (rt.Reply == nil || refusesAll(rt)) && isForSomePaths(rt)
 }
 
 // SelectsSomePaths reports whether p is for a part of a site, unlike /*.
