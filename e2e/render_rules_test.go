@@ -80,6 +80,7 @@ func ruleRequests() []ruleRequest {
 		{target: "/admin", from: proxy, fields: forwardedFor + "192.0.2.7" + strings.Repeat(", 10.9.0.1", 12), want: "403"},
 		{target: "/admin", from: proxy, fields: forwardedFor + "192.168.0.7, 10.0.0.1, 10.9.0.1", want: "200"},
 		{target: "/admin", from: proxy, fields: forwardedFor + "192.0.2.7, 10.0.0.1, 10.9.0.1", want: "403"},
+		{target: "/admin", from: proxy, fields: forwardedFor + "192.0.2.7, 2001:db8::1\nX-Real-IP: 192.0.2.7", want: "200"},
 		{target: "/admin", from: unlisted, fields: forwardedFor + "192.0.2.7", want: "403"},
 		{target: "//ADMIN", from: unlisted, fields: forwardedFor + "2001:db8::1, 192.0.2.7:80, 100.64.0.1", want: "403"},
 		{target: "/admin", from: unlisted, fields: forwardedFor + "192.0.2.7\n" + forwardedFor + "172.16.0.1", want: "403"},
@@ -221,7 +222,7 @@ pools: { pads: { nodes: [ "%s" ] } }
 		{target: "/?amode=debug", want: "200"}, {target: "/sync", want: "204"}, {target: "/sync?a=since", want: "204"},
 		{target: "/sync?a&since", want: "200"}, {target: "/sync", fields: "X-Old: 1", want: "200"},
 		{method: "DELETE", target: "/", want: "403"}, {method: "delete", target: "/", want: "403"},
-		{target: "/inner", fields: "X-Forwarded-For: 10.0.0.1", want: "202"}, {target: "/inner", fields: "X-Forwarded-For: 192.0.2.7", want: "403"},
+		{target: "/inner", fields: "X-Forwarded-For: 10.0.0.1", want: "202"}, {target: "/inner", fields: "X-Forwarded-For: 192.0.2.7", want: "200"},
 	} {
 		if got := q.send(t, addresses); !strings.HasPrefix(got, q.want) {
 			t.Errorf("request %+v: got %q, want status %s", q, got, q.want)

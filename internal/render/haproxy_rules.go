@@ -122,10 +122,7 @@ func (h *haproxy) allowList(l *core.Listener, r *core.Route) string {
 	if h.allowLists[networks] == "" {
 		name := fmt.Sprintf("allowed_%d", len(h.allowLists)+1)
 		h.allowLists[networks] = name
-		networkACL(&h.writer, name+"_client", clientVariable, r.Allow)
-		names := admitsNames(&h.writer, name, l, r.Allow)
-		h.line("\thttp-request set-var(txn.roost_%s) int(1) if %[1]s_client%s", name, names)
-		h.line("\tacl %s var(txn.roost_%[1]s) -m found", name)
+		admissionACL(&h.writer, name, l, r.Allow)
 	}
 	return h.allowLists[networks]
 }
@@ -149,13 +146,6 @@ func (h *haproxy) answer(l *core.Listener, number int, r *core.Route) {
 	if r.Allow != nil {
 		allowed := h.allowList(l, r)
 		h.line("\thttp-request return status 403 if%s !%s", when, allowed)
-	}
-	if r.Match.Clients != nil && (r.Reply == nil || r.Reply.Status < 400) {
-		name := fmt.Sprintf("client_%d", number)
-		networkACL(&h.writer, name+"_private", clientVariable, core.PrivateNetworks())
-		for acl := range strings.FieldsSeq(admitsNames(&h.writer, name, l, r.Match.Clients)) {
-			h.line("\thttp-request return status 403 if%s %s_private !%s", when, name, acl)
-		}
 	}
 	reply := r.Reply
 	switch {

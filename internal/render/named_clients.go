@@ -58,14 +58,18 @@ func (h *haproxy) findNames() {
 	}
 }
 
-// admitsNames defines ACLs for the requests that name no client outside of networks, and returns the condition.
-func admitsNames(w *writer, prefix string, l *core.Listener, networks core.Networks) (condition string) {
+// admissionACL defines an ACL for the clients in networks, except private ones that name a client outside of them.
+func admissionACL(w *writer, name string, l *core.Listener, networks core.Networks) {
+	networkACL(w, name+"_client", clientVariable, networks)
+	networkACL(w, name+"_private", clientVariable, core.PrivateNetworks())
+	condition := ""
 	for i := range namingFields() {
-		acl := fmt.Sprintf("%s_named_%d", prefix, i+1)
+		acl := fmt.Sprintf("%s_named_%d", name, i+1)
 		named := fmt.Sprintf("txn.roost_named_%d", i+1)
 		w.line("\tacl %s str(),concat(,%s) -m len 0", acl, named)
 		networkACL(w, acl, named, admittedNames(l, networks))
 		condition += " " + acl
 	}
-	return condition
+	w.line("\thttp-request set-var(txn.roost_%s) int(1) if %[1]s_client !%[1]s_private || %[1]s_client%s", name, condition)
+	w.line("\tacl %s var(txn.roost_%[1]s) -m found", name)
 }

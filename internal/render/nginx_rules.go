@@ -198,7 +198,8 @@ func isClearOnly(l *core.Listener) bool {
 // outside returns a variable that is 1 for the clients that r does not allow, and otherwise 0.
 func (n *nginx) outside(l *core.Listener, r *core.Route) string {
 	client := n.clientVariable(l, r, "allow", r.Allow, 0)
-	return n.variable("map "+client+n.namesStranger(l, r.Allow), "\tdefault 1;\n\t0000 0;\n")
+	private := n.clientVariable(l, r, "allow", core.PrivateNetworks(), 1)
+	return n.variable("map "+client+private+n.namesStranger(l, r.Allow), "\tdefault 1;\n\t01000 0;\n\t~^00 0;\n") // a public client may name any other
 }
 
 // clientVariable returns a variable for a setting of r. It has the value inside, 0 or 1, for the clients in

@@ -32,18 +32,43 @@ func TestAllowMustAdmitThePublicClientsThatAnUntrustedPeerNames(t *testing.T) {
 		{"192.0.2.7", "/admin", "X-Forwarded-For: 10.0.0.1", "address_forbidden"},
 		{"198.51.100.1", "/admin", "X-Forwarded-For: 10.0.0.1, 198.51.100.2", ""},
 		{"198.51.100.1", "/admin", "X-Forwarded-For: 192.0.2.7, 10.0.0.1", CodeUnlistedProxy},
-		{"10.0.0.1", "/inner", "X-Forwarded-For: 192.0.2.7", CodeUnlistedProxy},
-		{"203.0.113.1", "/inner", "X-Forwarded-For: 192.0.2.7", ""},
+		{"203.0.113.1", "/admin", "X-Forwarded-For: 192.0.2.7", ""},
+		{"198.51.100.1", "/admin", "X-Forwarded-For: 192.0.2.7, 203.0.113.1", ""},
 	} {
 		admin := newRoute(t, "/admin/*", "")
 		admin.Allow = networks("10.0.0.0/8 203.0.113.0/24")
-		inner := newRoute(t, "/inner", "")
-		inner.Match.Clients = admin.Allow
-		w := worldWith(t, admin, inner)
+		w := worldWith(t, admin)
 		w.set().Trust = networks("198.51.100.0/24")
 		w.peer.Addr = netip.MustParseAddr(c.peer)
 		if got := w.accept(lines("GET "+c.target+" HTTP/1.1", "Host: h", c.field)); got.Code != c.want {
 			t.Errorf("GET %s from %s with %s: reply %+v, want the code %q", c.target, c.peer, c.field, got, c.want)
+		}
+	}
+}
+
+func TestRequestThatNamesAStrangerSkipsOnlyRoutesThatKeepNobodyOut(t *testing.T) {
+	for _, c := range []struct {
+		name, peer string
+		edit       func(*core.Route)
+		matches    bool
+		status     int
+	}{
+		{"open", "10.0.0.1", func(*core.Route) {}, false, 0},
+		{"open, for a public peer", "203.0.113.1", func(*core.Route) {}, true, 0},
+		{"rate", "10.0.0.1", func(rt *core.Route) { withRate(rt, perMinute(9, false)) }, false, 0},
+		{"block", "10.0.0.1", func(rt *core.Route) { rt.Reply = &core.Reply{Status: 404} }, true, 404},
+		{"auth", "10.0.0.1", func(rt *core.Route) { rt.Auth = &core.Auth{Users: "users"} }, true, 403},
+		{"allow for insiders", "10.0.0.1", func(rt *core.Route) { rt.Allow = networks("10.0.0.0/24") }, true, 403},
+		{"allow for all", "10.0.0.1", func(rt *core.Route) { rt.Allow = networks("0.0.0.0/0 ::/0") }, true, 0},
+	} {
+		inner := newRoute(t, "/inner", "")
+		inner.Match.Clients = networks("10.0.0.0/8 203.0.113.0/24")
+		c.edit(inner)
+		w := worldWith(t, inner)
+		w.peer.Addr = netip.MustParseAddr(c.peer)
+		reply := w.accept(lines("GET /inner HTTP/1.1", "Host: h", "X-Forwarded-For: 192.0.2.7"))
+		if matches := w.x.Record.Route == inner; matches != c.matches || int(reply.Status) != c.status {
+			t.Errorf("%s: route matches: %t, reply %+v; want %t, and status %d", c.name, matches, reply, c.matches, c.status)
 		}
 	}
 }
