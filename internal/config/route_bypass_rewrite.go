@@ -18,8 +18,7 @@ func (d *decoder) checkOpenRewrites(f *configDraft) {
 	}
 	sites := map[site]int{} // the index of the last route
 	for i, r := range f.routes {
-		isWholeSite := !restrictsSomePaths(r) && r.rt.Match.Conditions()&^(core.MatchHost|core.MatchPath) == 0
-		if r.answer == "" && r.rt.Rewrite == nil && isWholeSite && (r.rt.Auth != nil || excludesSome(r.rt.Allow)) {
+		if r.answer == "" && r.rt.Rewrite == nil && r.isForWholeSite() && route.Conceals(&r.rt) {
 			for _, host := range append(slices.Clone(commonHosts(r.rt.Match.Hosts, nil)), someHost) {
 				sites[site{poolPort{r.rt.PoolID, r.rt.Port}, host}] = i
 			}
@@ -47,6 +46,3 @@ func (d *decoder) checkOpenRewrites(f *configDraft) {
 		}
 	}
 }
-
-// excludesSome reports whether an allow list leaves out some IPv4 address. One that does not marks a route as public.
-func excludesSome(allow core.Networks) bool { return allow != nil && allow[0].Bits() > 0 }

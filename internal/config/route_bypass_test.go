@@ -28,11 +28,14 @@ func TestRestrictedPathThatAnotherHostReachesIsAnError(t *testing.T) {
 	const allow, site = admin + "allow: 10.0.0.0/8, pool: app }", ", { match: { host: a.test }, pool: app }"
 	for routes, want := range map[string]bool{
 		allow + rest: true,
-		admin + "rate: 5/min, pool: app }" + rest:                          true,
-		admin + "respond: 403 }" + rest:                                    true,
-		allow + site + rest:                                                true,
-		allow + ", { match: { host: [ a.test, www.a.test ] }, pool: app }": true,
-		allow + site + ", { match: { methods: GET }, pool: app }":          true,
+		admin + "rate: 5/min, pool: app }" + rest:                                                     false,
+		admin + "respond: 410 }" + rest:                                                               false,
+		admin + "auth: { pool: other, path: /check }, pool: app }" + rest:                             true,
+		admin + "auth: { pool: other, path: /check }, pool: app }, { " + publicMark + ", pool: app }": false,
+		admin + "respond: 403 }" + rest:                                                               true,
+		allow + site + rest:                                                                           true,
+		allow + ", { match: { host: [ a.test, www.a.test ] }, pool: app }":                            true,
+		allow + site + ", { match: { methods: GET }, pool: app }":                                     true,
 		"{ match: { host: a.test, path: [ /admin/*, /api/admin/* ] }, respond: 403 }" + site + ", { match: { path: /api/* }, pool: app }": true,
 		allow + site: false,
 		allow + site + ", { match: { host: b.test }, pool: app }":                 false,
@@ -63,6 +66,10 @@ func TestEarlierRouteMustBeAnExceptionFromARestriction(t *testing.T) {
 		{"", "redirect: 'https://b.test/'", admin, allow, false},
 		{"path: /p/a", "pool: app", "path: /p/*", "allow: 10.0.0.0/8, respond: 200", false},
 		{"host: a.test", "pool: app", admin, allow, true},
+		{"host: a.test", publicMark + ", pool: app", admin, allow, false},
+		{"host: a.test", "pool: app", admin, "rate: 5/min, pool: app", false},
+		{"methods: GET", "pool: app", admin, "respond: 405", false},
+		{"path: /api/*", "pool: app", "path: [ /login, /api/login ]", "rate: 5/min, pool: app", true},
 		{"host: a.test", "pool: app", "methods: POST", allow, true},
 		{"host: a.test", "pool: app", "", allow, false},
 		{"host: a.test", "pool: other", admin, allow, false},
@@ -113,6 +120,32 @@ func TestRoutesTogetherDecideWhetherARestrictionHolds(t *testing.T) {
 	} {
 		if got := bypassOf(t, routes); (got != "") != want {
 			t.Errorf("routes %s: error %q, want one: %t", routes, got, want)
+		}
+	}
+}
+
+func TestFixedResponseGuardsThePoolsOfTheSitesAfterIt(t *testing.T) {
+	const start = "{ match: { host: a.test }, pool: app }, { match: { path: /metrics }, respond: 404 }"
+	for rest, want := range map[string]bool{
+		", { match: { host: b.test }, pool: other }":                                         false,
+		", { match: { host: b.test }, pool: other }, { match: { host: c.test }, pool: app }": true,
+		", { match: { path: /img/* }, pool: other }":                                         true,
+		", { respond: 404 }": true,
+		"":                   true,
+	} {
+		if got := bypassOf(t, start+rest); (got != "") != want || (want && !strings.Contains(got, publicMark)) {
+			t.Errorf("routes %s: error %q, want one that names the mark for public routes: %t", start+rest, got, want)
+		}
+	}
+}
+
+func TestRateLimitThatMissesSomeRequestsGetsAWarning(t *testing.T) {
+	for _, routes := range []string{
+		"{ match: { host: a.test }, pool: app }, { match: { path: /login }, rate: 5/min, pool: app }",
+		"{ match: { host: a.test, path: /login }, rate: 5/min, pool: app }, { pool: app }",
+	} {
+		if cfg, got := parseWithUsers(t, localListener, routes); cfg == nil || !strings.Contains(got, publicMark) {
+			t.Errorf("routes %s: diagnostics %q, want a warning that names the mark for public routes", routes, got)
 		}
 	}
 }
