@@ -77,6 +77,17 @@ func TestExceptionFromAnAllowListDoesNotReachThePagesBelowIt(t *testing.T) {
 	}
 }
 
+func TestEscapedSlashBeforeANameOfTheExceptionIsAdmitted(t *testing.T) {
+	const badge, secrets, rest = "/p/{id}/badge.svg", "/p/{id}/secrets/*", "/*"
+	lv := listenerWith(routeFor(t, badge), restricted(routeFor(t, secrets)), restricted(routeFor(t, rest)))
+	for target, want := range map[string]string{"/p/g%2Fp/badge.svg": badge, "/p/g%2Fsub%2Fp/badge.svg": badge, "/p/5%2Fsecrets/badge.svg": secrets,
+		"/p/5%2Fedit;/badge.svg": rest, "/p/5%2Fedit%3F/badge.svg": rest, `/p/5\edit/badge.svg`: rest, "/p/%2F/badge.svg": rest, "/p/5%2F..%2Fx/badge.svg": rest} {
+		if got := Match(lv, request("GET", "h", target, nil)).Name; got != want {
+			t.Errorf("Match(%s) = route %s, want %s", target, got, want)
+		}
+	}
+}
+
 func TestOnlyResponsesThatDenyAccessCoverThePathsBelow(t *testing.T) {
 	for status, want := range map[uint16]string{401: "/blog", 403: "/blog", 404: "/blog", 400: "last", 405: "last", 410: "last", 503: "last"} {
 		rt := routeFor(t, "/blog")
@@ -93,7 +104,8 @@ func TestExceptionOpensThePathsBelowAndKeepsTheListingClosed(t *testing.T) {
 	listing.Reply = &core.Reply{Status: 403}
 	CoverSubtrees(listing)
 	lv := listenerWith(routeFor(t, "/x/{name}/*"), listing)
-	for target, want := range map[string]string{"/x": "/x", "/x/": "/x", "/x//": "/x", "/x/a": "/x/{name}/*", "/x/a/b": "/x/{name}/*"} {
+	for target, want := range map[string]string{"/x": "/x", "/x/": "/x", "/x//": "/x", "/x/%2F/": "/x", "/x/;a": "/x",
+		"/x/a": "/x/{name}/*", "/x/a/b": "/x/{name}/*", "/x/a%2Fb": "/x/{name}/*", "/x/a;v=1": "/x/{name}/*"} {
 		if got := Match(lv, request("GET", "h", target, nil)).Name; got != want {
 			t.Errorf("Match(%s) = route %s, want %s", target, got, want)
 		}
