@@ -33,6 +33,7 @@ func TestForwardAuthSendsTheNameOfItsSource(t *testing.T) {
 	for login, want := range map[string]string{
 		`nodes: "dns:auth.internal:9091"`:                          "auth.internal:9091",
 		`nodes: "srv:_http._tcp.auth.internal"`:                    "auth.internal",
+		`nodes: "dns:auth_service:9091"`:                           "",
 		`nodes: "10.0.0.2:9091"`:                                   "",
 		`nodes: "dns:auth.internal:9091", tls: { server_name: a }`: "",
 		`nodes: [ "dns:a.internal:80", "dns:b.internal:80" ]`:      "write for example host: a.internal:80 in auth",

@@ -50,7 +50,7 @@ func (r *routeDraft) readAuth(d *decoder, v value) {
 		}, doc: "For forward auth: the pool of the service that decides about each request. Its `fallback` pool is never used for that."}.storeIn(&at.pool)),
 		forward(d.portName(&a.Port, "Which of the `ports` of the service's nodes is called. You can leave it out if each node has only one.").storeIn(&at.port)),
 		forward(setting{name: "host", kind: "host", read: func(v value) { a.Host = d.authHost(v) },
-			doc: "For forward auth: the `Host` header that the service gets, with an optional port. Set it for a service that accepts only the site's own name, such as Vouch. The default is the pool's `tls.server_name`, the name of its `dns:` or `srv:` source, or else the node's address. It is never the client's `Host`, which could select another site of the service's web server."}),
+			doc: "For forward auth: the `Host` header that the service gets, with an optional port. Set it for a service that accepts only the site's own name, such as Vouch. The default is the pool's `tls.server_name`, the name of its `dns:` or `srv:` source unless that has an underscore, or else the node's address. It is never the client's `Host`, which could select another site of the service's web server."}),
 		forward(setting{name: "path", kind: "path", read: func(v value) { a.Path = d.authPath(v) },
 			doc: "For forward auth: the path that the service gets, with an optional query. It is required, because a wrong path that responds with 200 would admit everybody. The listener's `request_headers` apply to this request, but not the route's. If the service sets cookies, the response gets `Cache-Control: private`."}.storeIn(&at.path)),
 		forward(setting{name: "copy", kind: "names of headers", read: func(v value) {
@@ -217,6 +217,8 @@ func (d *decoder) findAuthPool(f *configDraft, r *routeDraft, pools []string, re
 
 // authHostOfSources returns the name under which DNS lists the nodes of an authentication service, or "" if the pool
 // has no such source. Those nodes are addresses, for which a web server may select a default site that admits everybody.
+//
+// A name with an underscore, such as that of a Compose service, is no host name, and servers such as Django refuse it.
 func (p *poolDraft) authHostOfSources(d *decoder, r *routeDraft) string {
 	var hosts []string
 	for _, s := range p.conf.Sources {
@@ -231,6 +233,7 @@ func (p *poolDraft) authHostOfSources(d *decoder, r *routeDraft) string {
 			hosts = append(hosts, name)
 		}
 	}
+	hosts = slices.DeleteFunc(hosts, func(host string) bool { return strings.Contains(host, "_") })
 	if len(hosts) == 0 {
 		return ""
 	}
