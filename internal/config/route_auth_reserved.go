@@ -91,11 +91,18 @@ func fieldsWith(rules []core.HeaderRule, isVerified func(core.KeyOp) bool) (name
 	return names
 }
 
-// checkReservedUse warns if a route depends on the client's value of a field that its pool gets from
-// authentication.
+// checkReservedUse reports a route that depends on the client's value of a field that its pool gets from
+// authentication. On a route for some addresses, a proxy in front may have verified that value.
 func (d *decoder) checkReservedUse(r *routeDraft, name string) {
-	if slices.ContainsFunc(r.rt.Match.Fields, func(m core.FieldMatch) bool { return route.SameField(m.Name, name) }) {
-		d.warn(r.at, CodeOpenRoute, "let the service or the node decide by this header",
+	inMatch := slices.ContainsFunc(r.rt.Match.Fields, func(m core.FieldMatch) bool { return route.SameField(m.Name, name) })
+	if inMatch && !route.IsMarkedPublic(&r.rt) {
+		fix := "let the service or the node decide by this header"
+		report := d.warn
+		if r.rt.Allow == nil && r.rt.Match.Clients == nil {
+			fix += "; if any client may choose this route, give it " + publicMark
+			report = d.fail
+		}
+		report(r.at, CodeBypass, fix,
 			"routes are matched before authentication, so this route matches the client's own %s, not the verified one", name)
 	}
 	reads := func(op core.KeyOp) bool { return route.SameField(op.Field, name) }

@@ -28,15 +28,24 @@ pools: { app: { nodes: [ "10.0.0.1:80" ], fallback: spare }, spare: { nodes: [ "
 	}
 }
 
-func TestUseOfTheClientsValueOfACopiedHeaderIsAWarning(t *testing.T) {
-	const site = ", { auth: { pool: login, path: /a, copy: X-Org }, key: 'header:X-Org', pool: app }"
-	for first, want := range map[string]string{
-		"{ match: { path: /a }, pool: app }":                      "",
-		"{ match: { headers: { x-org: acme } }, pool: app }":      "matches the client's own X-Org",
-		"{ match: { path: /a }, key: 'header:X-Org', pool: app }": "the key never has X-Org",
+func TestUseOfTheClientsValueOfACopiedHeaderIsReported(t *testing.T) {
+	const auth, matches = "auth: { pool: login, path: /a, copy: X-Org }", "matches the client's own X-Org"
+	for _, c := range []struct {
+		first, want string
+		isError     bool
+	}{
+		{"match: { path: /a }", "", false},
+		{"match: { headers: { x-org: acme } }", matches, true},
+		{"match: { headers: { x-org: acme } }, " + auth, matches, true},
+		{"match: { headers: { x-org: false } }, " + auth, matches, true},
+		{"match: { headers: { x-org: acme } }, allow: 10.0.0.0/8", matches, false},
+		{"match: { headers: { x-org: acme } }, " + auth + ", " + publicMark, matches, false},
+		{"match: { headers: { x-org: acme } }, " + publicMark, "", false},
+		{"match: { path: /a }, key: 'header:X-Org'", "the key never has X-Org", false},
 	} {
-		if _, got := parseWithUsers(t, localListener, first+site); !strings.Contains(got, want) || (want == "" && got != "") {
-			t.Errorf("route %s: diagnostics %q, want %q", first, got, want)
+		cfg, got := parseWithUsers(t, localListener, "{ "+c.first+", pool: app }, { "+auth+", key: 'header:X-Org', pool: app }")
+		if (cfg == nil) != c.isError || !strings.Contains(got, c.want) || (c.want == "" && got != "") {
+			t.Errorf("route { %s }: diagnostics %q, want %q, as an error: %t", c.first, got, c.want, c.isError)
 		}
 	}
 }
