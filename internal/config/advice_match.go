@@ -45,11 +45,16 @@ func pathAdvice(text string) advice {
 			return mistake(clip(m[1:])+" is compared literally", "write {name} for the whole segment, with letters, digits and _ in the name")
 		}
 	}
-	if strings.Contains(text, "//") {
-		return doubt("only paths with two slashes at this place match", "write one slash")
-	}
 	if prefix, ok := strings.CutSuffix(text, "/..."); ok {
 		return mistake("... is compared literally", fmt.Sprintf("write %s/* for all paths below", clip(prefix)))
+	}
+	return advice{}
+}
+
+// pathSpellingAdvice reports an unusual spelling of a path pattern. A restriction covers the usual one too.
+func pathSpellingAdvice(text string) advice {
+	if strings.Contains(text, "//") {
+		return doubt("only paths with two slashes at this place match", "write one slash")
 	}
 	return semicolonAdvice(text)
 }

@@ -26,7 +26,8 @@ type routeDraft struct {
 	http        []reference // conditions that require HTTP
 	answer      string      // "respond" or "redirect", if the route has that setting and so no pool
 	pathOK      bool        // match.path is valid, so its captures are known
-	broken      bool        // the route has errors
+	doubts      []conditionAdvice
+	broken      bool // the route has errors
 }
 
 // reference is a name that refers to something else, with its position in the file.
@@ -53,6 +54,7 @@ func (r *routeDraft) read(d *decoder, v value) {
 	r.pathOK = true
 	d.section(v, d.declareOnce(r, "route", r.settings)...)
 	r.checkCookie(d)
+	r.reportDoubts(d)
 	route.CoverSubtrees(&r.rt)
 }
 

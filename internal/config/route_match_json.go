@@ -28,7 +28,7 @@ func (r *routeDraft) readMember(d *decoder, key, v value) {
 		d.failSyntax(key, CodeValue, err)
 		return
 	}
-	d.advise(key, CodePattern, jsonPathAdvice(m.Path))
+	r.adviseCondition(d, key, CodePattern, jsonPathAdvice(m.Path))
 	v.kind = "the member's value, a list of values, empty for any, or false"
 	before := d.found.count(Error)
 	switch {
@@ -37,9 +37,9 @@ func (r *routeDraft) readMember(d *decoder, key, v value) {
 	case v.n.Kind == yaml.SequenceNode && len(v.n.Content) == 0:
 		d.fail(v, CodeMissing, `write "" for any value`, "no value is given")
 	case v.n.Kind == yaml.SequenceNode:
-		d.eachItem(v, maxMemberValues, func(v value) { d.readMemberValue(v, &m) })
+		d.eachItem(v, maxMemberValues, func(v value) { r.readMemberValue(d, v, &m) })
 	default:
-		d.readMemberValue(v, &m)
+		r.readMemberValue(d, v, &m)
 	}
 	if d.found.count(Error) == before {
 		r.rt.Match.JSON = append(r.rt.Match.JSON, m)
@@ -47,7 +47,7 @@ func (r *routeDraft) readMember(d *decoder, key, v value) {
 }
 
 // readMemberValue adds one alternative to m.
-func (d *decoder) readMemberValue(v value, m *core.MemberMatch) {
+func (r *routeDraft) readMemberValue(d *decoder, v value, m *core.MemberMatch) {
 	c, ok := d.condition(v, m.Path, v.kind)
 	text := c.Exact
 	tag := v.n.ShortTag()
@@ -68,9 +68,9 @@ func (d *decoder) readMemberValue(v value, m *core.MemberMatch) {
 	case tag == "!!int" || tag == "!!float":
 		d.warn(v, CodeValue, "put it in quotes to confirm this, or list each spelling", "a number is compared as text, so %s matches only that spelling", text)
 	case strings.Contains(text, "*"):
-		d.warn(v, CodePattern, `list the values, or write "" for any value`, "this * is compared literally")
+		r.adviseCondition(d, v, CodePattern, doubt("this * is compared literally", `list the values, or write "" for any value`))
 	default:
-		d.advise(v, CodePattern, patternAdvice(typedText(v)))
+		r.adviseCondition(d, v, CodePattern, patternAdvice(typedText(v)))
 	}
 	if v.effective != nil && tag == "!!str" {
 		v.effective.Tag = tag // keeps the quotes

@@ -47,7 +47,7 @@ func (r *routeDraft) readMethod(d *decoder, v value, text string) {
 func (r *routeDraft) addMethod(d *decoder, v value, text string) string {
 	method := strings.ToUpper(text)
 	if !slices.Contains(standardMethods(), method) {
-		d.advise(v, CodeValue, methodAdvice(method))
+		r.adviseCondition(d, v, CodeValue, methodAdvice(method))
 	}
 	r.rt.Match.Methods = append(r.rt.Match.Methods, method)
 	return method

@@ -31,7 +31,7 @@ func (r *routeDraft) readPathRegexps(d *decoder, v value) (ok bool) {
 			d.failSyntax(v, CodePattern, err)
 			return
 		}
-		d.advise(v, CodePattern, escapeAdvice(typedText(v)))
+		r.adviseCondition(d, v, CodePattern, escapeAdvice(typedText(v)))
 	}
 	if isNull(v.n) {
 		read(v) // reports the empty value
