@@ -58,9 +58,7 @@ func serviceWithHostPolicies(path string) string {
 // terminated TLS if l trusts one, or accepts only local connections.
 func (d *decoder) checkClearPasswords(l *listenerDraft, index int, routes []*routeDraft) {
 	s := &l.conf.Settings
-	ip, _ := netip.ParseAddr(l.parsed.host)
-	isLocal := l.parsed.unix || l.parsed.host == "localhost" || ip.IsLoopback()
-	if l.conf.TLS != nil || len(s.Trust) > 0 || s.ProxyProtocol || isLocal {
+	if l.conf.TLS != nil || len(s.Trust) > 0 || s.ProxyProtocol || l.isLocal() {
 		return
 	}
 	for _, r := range routes {
@@ -70,6 +68,12 @@ func (d *decoder) checkClearPasswords(l *listenerDraft, index int, routes []*rou
 			return
 		}
 	}
+}
+
+// isLocal reports whether only programs on this machine can connect to l.
+func (l *listenerDraft) isLocal() bool {
+	ip, _ := netip.ParseAddr(l.parsed.host)
+	return l.parsed.unix || l.parsed.host == "localhost" || ip.IsLoopback()
 }
 
 // checkLoginPages warns if the pages of a forward auth service need a login themselves, so that browsers
