@@ -38,7 +38,7 @@ func (d *decoder) reserveCopiedFields(f *configDraft) {
 			names = append(names, derivedFields(r.rt.Headers.Request, sources)...)
 		}
 		if hasAuth && r.rt.Auth != nil {
-			names = slices.Concat(r.rt.Auth.Copy, names)
+			names = slices.Concat(withSiblings(r.rt.Auth.Copy), names)
 			for _, l := range f.listeners {
 				names = append(names, derivedFields(l.conf.Settings.Headers.Request, sources)...)
 			}
@@ -57,6 +57,27 @@ func (d *decoder) reserveCopiedFields(f *configDraft) {
 			}
 		}
 	}
+}
+
+// identityFields returns the fields in which oauth2-proxy, Authelia and authentik describe a user.
+func identityFields() [][]string {
+	return [][]string{
+		{"X-Auth-Request-User", "X-Auth-Request-Email", "X-Auth-Request-Groups", "X-Auth-Request-Preferred-Username"},
+		{"Remote-User", "Remote-Email", "Remote-Groups", "Remote-Name"},
+		{"X-Authentik-Username", "X-Authentik-Email", "X-Authentik-Groups", "X-Authentik-Name", "X-Authentik-Uid", "X-Authentik-Entitlements"},
+	}
+}
+
+// withSiblings returns the copied fields, and the other identityFields of their service. An application that
+// reads one of those fields may prefer another if it is present.
+func withSiblings(copied []string) []string {
+	names := slices.Clip(copied)
+	for _, family := range identityFields() {
+		if slices.ContainsFunc(family, func(name string) bool { return forwardauth.Lists(copied, name) }) {
+			names = addReserved(names, family)
+		}
+	}
+	return names
 }
 
 // addReserved appends the names that list lacks, except for the fields that clients log in with.

@@ -49,3 +49,13 @@ func TestUseOfTheClientsValueOfACopiedHeaderIsReported(t *testing.T) {
 		}
 	}
 }
+
+func TestOtherIdentityHeadersOfAKnownServiceAreReserved(t *testing.T) {
+	cfg, got := parseWithUsers(t, localListener, "{ auth: { pool: login, path: /a, copy: [ remote-email, X-Org ] }, pool: app }")
+	if cfg == nil {
+		t.Fatalf("the configuration is rejected: %s", got)
+	}
+	if got, want := fmt.Sprint(cfg.Routes[0].Reserved), "[Remote-User Remote-Groups Remote-Name]"; got != want {
+		t.Errorf("reserved headers = %s, want %s", got, want)
+	}
+}
