@@ -90,6 +90,8 @@ func ruleRequests() []ruleRequest {
 		{target: "/admin", from: unlisted, fields: "Forwarded: for=10.0.0.1;by=192.0.2.7", want: "200"},
 		{target: "/", from: unlisted, fields: forwardedFor + "192.0.2.7", want: "200"},
 		{target: "/", fields: "X-Original-URL: /admin\nX-Rewrite-URL: /admin", want: "GET a.test"},
+		{target: "//x/admin/a", want: "403"},
+		{target: `/\x/admin/a`, want: "403"},
 		{target: "/t/a/users/1", want: "403"},
 		{target: "/acme/secret/x", want: "404"},
 		{target: "/push/admin/x", want: "403"},

@@ -123,11 +123,18 @@ func (q modelRequest) forward(l *core.Listener) (index int, nodePath string, ok 
 	return slices.Index(l.Routes, rt), nodePath, true
 }
 
+// leadingHost matches the host of a target that is parsed as a relative URL. It is read-only.
+var leadingHost = regexp.MustCompile(`^/[/\\]+[^/\\]*`)
+
 // pagesOf returns the pages that servers may serve for a path.
 func pagesOf(target string) []string {
 	decoded, _ := url.PathUnescape(target)
 	pages := []string{path.Clean(target)}
-	for _, p := range []string{target, decoded} {
+	spellings := []string{target, decoded}
+	if host := leadingHost.FindString(target); host != "" {
+		spellings = append(spellings, "/"+target[len(host):])
+	}
+	for _, p := range spellings {
 		p = strings.ToLower(strings.ReplaceAll(p, `\`, "/"))
 		segments := strings.Split(p, "/")
 		for i := range segments {

@@ -24,6 +24,8 @@ const (
 	segmentEnd = `(?=[?]|$|` + boundary + `)`
 	padding    = `(?:[.\x00-\x20\x85\xa0]|` + escape + `(?:2e|0[1-9a-f]|1[0-9a-f]|20|85|a0))*+`
 	dotSegment = separator + `(?:[.]|` + escape + `2e){1,2}` + segmentEnd
+	// leadingHost matches what a node that parses the target as a relative URL takes for a host.
+	leadingHost = `(?:[/\x5c]{2,}+[^/\x5c?\x23]*+)?`
 	// nestedEscape matches an escape whose hex digits are encoded too. It could stand for anything.
 	nestedEscape = `%(?:25)*[0-9a-f]?%[346][0-9a-f]`
 	// noDots asserts at the start of a path that no node finds a dot segment in it.
@@ -62,7 +64,7 @@ func resemblingPaths(m *core.Match) (exprs []string, ok bool) {
 			inOrder += "(?>[^?]*?" + boundary + name + segmentEnd + ")"
 		}
 	}
-	exprs = []string{"(?i:" + byPosition + end + ")", "(?i:[^?]*?" + nestedEscape + "|(?=[^?]*?(?:" + ambiguous + "))" + inOrder + ")"}
+	exprs = []string{"(?i:" + leadingHost + byPosition + end + ")", "(?i:[^?]*?" + nestedEscape + "|(?=[^?]*?(?:" + ambiguous + "))" + inOrder + ")"}
 	return exprs, !slices.ContainsFunc(exprs, func(expr string) bool { return len(expr) > maxToken })
 }
 

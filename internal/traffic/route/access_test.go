@@ -37,8 +37,9 @@ func listenerWith(routes ...*core.Route) *core.ListenerView {
 func TestRestrictedRouteMatchesOtherSpellings(t *testing.T) {
 	for _, c := range []struct{ pattern, refused, open string }{
 		{"/admin/*", `/admin /admin/x /x/../admin/x /admin/./x //admin/x /admin%2Fx /admin%2fx /ADMIN/x /admin;a/x /;a/admin /%61dmin /admin\x
-			/admin%5Cx /admin%252Fx /admin./x /admin%20/x /admin%09 /admin%00.png /admin%3Fx /x/..;/admin /x/%2e%2e/admin /x/%252e%252e/admin /admin/../x`,
-			`/ /administrator /admin%20guide /x/admin //x/admin /x%2Fy/admin /x/../y /admin.json`},
+			/admin%5Cx /admin%252Fx /admin./x /admin%20/x /admin%09 /admin%00.png /admin%3Fx /x/..;/admin /x/%2e%2e/admin /x/%252e%252e/admin /admin/../x
+			//x/admin ///x/admin/a /\x/admin //x\admin`,
+			`/ /administrator /admin%20guide /x/admin //x/y/admin /x//admin /x%2Fy/admin /x/../y /admin.json`},
 		{"/metrics", `/metrics/ //metrics// /Metrics /metrics;x /metrics/. /metrics/x/..`, `/metrics/x /metrics2`},
 		{"/api/(v1|v2)/keys", `/api/V2/keys /api//v1%2Fkeys`, `/api/v3/keys /api/v1/x/keys /api/v1`},
 		{"/t/{tenant}/admin/*", `/t/a/ADMIN /t/a%2Fb/Admin /t/a%2Fadmin /t//admin /t/a;x/admin;y`, `/t/a/b/admin /t/admin /t/a%2Fb/c`},
