@@ -77,6 +77,17 @@ func TestExceptionFromAnAllowListDoesNotReachThePagesBelowIt(t *testing.T) {
 	}
 }
 
+func TestEscapedSlashLeavesAnExceptionFromA403ButNotFromA404(t *testing.T) {
+	for status, want := range map[uint16]string{401: "/items/*", 403: "/items/*", 404: "/items/{id}"} {
+		closed := routeFor(t, "/items/*")
+		closed.Reply = &core.Reply{Status: status}
+		lv := listenerWith(routeFor(t, "/items/{id}"), closed)
+		if got := Match(lv, request("GET", "h", "/items/5%2Fedit", nil)).Name; got != want {
+			t.Errorf("with status %d for /items/*: Match(/items/5%%2Fedit) = route %s, want %s", status, got, want)
+		}
+	}
+}
+
 func TestEscapedSlashBeforeANameOfTheExceptionIsAdmitted(t *testing.T) {
 	const badge, secrets, rest = "/p/{id}/badge.svg", "/p/{id}/secrets/*", "/*"
 	lv := listenerWith(routeFor(t, badge), restricted(routeFor(t, secrets)), restricted(routeFor(t, rest)))
