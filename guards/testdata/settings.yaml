@@ -36,7 +36,7 @@ routes:
   - { name: ports, match: { listener: web, path: "/ports/{id}" }, key: "{id}", pool: fleet, port: ws }
   - { name: secure, match: { listener: web, path: /secure }, pool: secure }
   - { name: unverified, match: { listener: web, path: /unverified }, pool: unverified }
-  - { name: gone, match: { listener: web, path: "/(gone|lost)" }, respond: { status: 410, text: gone } }
+  - { name: gone, match: { listener: web, path: "/(gone|lost)" }, respond: { status: 404, text: gone } }
   - { name: moved, match: { listener: web, path: "/moved/{a}/{b}" }, redirect: "/new/{a}" }
   - name: inner
     match: { listener: web, path: [ "/inner/{a}/{b}/*", "/(in|within)/{a}/{b}/*" ] }
