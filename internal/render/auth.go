@@ -25,15 +25,23 @@ func (all *RuleErrors) refuseAuth(l *core.Listener, rendersBasic bool) {
 	}
 }
 
-// withReservedRules returns a copy of cfg in which header rules remove the removedFields of each route.
+// withReservedRules returns a copy of cfg in which header rules remove the Reserved fields of each route. If any
+// route drops the fields that name another path, its whole listener does, because nginx cannot render the rules of some routes.
 func withReservedRules(cfg *core.Config) *core.Config {
 	result := *cfg
 	result.Listeners = slices.Clone(cfg.Listeners)
 	for i := range result.Listeners {
 		l := &result.Listeners[i]
 		l.Routes = slices.Clone(l.Routes)
+		dropsPathFields := slices.ContainsFunc(l.Routes, func(r *core.Route) bool { return r.DropsPathFields })
+		for _, name := range [...]string{"X-Rewrite-URL", "X-Original-URL"} {
+			rules := l.Settings.Headers.Request
+			if dropsPathFields && !redirectsAll(l) && !replacesField(rules, name) {
+				l.Settings.Headers.Request = slices.Concat([]core.HeaderRule{{Name: name}}, rules)
+			}
+		}
 		for j, r := range l.Routes {
-			for _, name := range removedFields(r) {
+			for _, name := range r.Reserved {
 				if !replacesField(l.Settings.Headers.Request, name) && !replacesField(r.Headers.Request, name) {
 					edited := *l.Routes[j]
 					edited.Headers.Request = slices.Concat([]core.HeaderRule{{Name: name}}, edited.Headers.Request)
@@ -43,14 +51,6 @@ func withReservedRules(cfg *core.Config) *core.Config {
 		}
 	}
 	return &result
-}
-
-// removedFields returns the client's fields that r does not forward.
-func removedFields(r *core.Route) []string {
-	if r.DropsPathFields {
-		return append(slices.Clip(r.Reserved), "X-Rewrite-URL", "X-Original-URL")
-	}
-	return r.Reserved
 }
 
 func replacesField(rules []core.HeaderRule, name string) bool {

@@ -294,3 +294,18 @@ func TestRulesThatWouldMisrouteAreErrors(t *testing.T) {
 		}
 	}
 }
+
+func TestFieldsThatNameAnotherPathAreRemovedOnlyIfARouteDropsThem(t *testing.T) {
+	for route, want := range map[string]bool{
+		"match: { path: /admin/* }, allow: 10.0.0.0/8, pool: app":   true,
+		"match: { path: /admin/* }, allow: 10.0.0.0/8, pool: first": false,
+		"match: { path: /old/* }, respond: 410":                     false,
+	} {
+		for program, write := range programs {
+			text := string(write(withRule(t, "", route)).Text)
+			if got := strings.Contains(strings.ToLower(text), "original"); got != want {
+				t.Errorf("route { %s }: the file for %s removes X-Original-URL: %t, want %t", route, program, got, want)
+			}
+		}
+	}
+}
