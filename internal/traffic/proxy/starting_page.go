@@ -33,7 +33,7 @@ const startingPage = `<!doctype html>
 // AwaitsStart reports whether the request is a navigation whose node is a local service that is not ready.
 func (x *Exchange) AwaitsStart() bool {
 	local := x.Attempt.Live.Local.Load()
-	return local != nil && local.Unready.Load() && x.isNavigation()
+	return local != nil && local.Unready.Load() && x.isNavigation() && x.mayRepeat()
 }
 
 // HasWaitedForStart reports whether such a request should get the page now.
@@ -48,10 +48,15 @@ func (x *Exchange) isNavigation() bool {
 	if !isPlainGet || x.InSubrequest() || x.sendToAll || !isWatchedBrowser(fieldValue(x.head, x.text, "user-agent")) {
 		return false
 	}
-	if mode := fieldValue(x.head, x.text, "sec-fetch-mode"); mode != "" {
-		return mode == "navigate"
-	}
-	return fieldValue(x.head, x.text, "upgrade-insecure-requests") == "1"
+	return fieldValue(x.head, x.text, "sec-fetch-mode") == "navigate"
+}
+
+// mayRepeat reports whether a reload equals the request. It would turn a link on another site into a request from the
+// service's own, with its strict cookies. It would also spend a rate limit, or a ticket of an authentication service.
+func (x *Exchange) mayRepeat() bool {
+	site := fieldValue(x.head, x.text, "sec-fetch-site")
+	rt := x.Record.Route
+	return (site == "none" || site == "same-origin") && rt.Auth == nil && rt.Rates == nil
 }
 
 // isWatchedBrowser reports whether a User-Agent is that of a browser with a window. A headless one would take

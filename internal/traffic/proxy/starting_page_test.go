@@ -14,12 +14,20 @@ func TestOnlyABrowserWithAWindowGetsTheStartingPage(t *testing.T) {
 		chrome + "HeadlessChrome/140.0.0.0 Safari/537.36":                        false,
 		"python-requests/2.32.3":                                                 false,
 	} {
-		for _, field := range []string{"Sec-Fetch-Mode: navigate", "Upgrade-Insecure-Requests: 1"} {
-			s := newSite(t, core.MissingBalance)
-			s.begin("", field, "User-Agent: "+userAgent)
-			if got := s.x.isNavigation(); got != want {
-				t.Errorf("isNavigation with %q from %q = %t, want %t", field, userAgent, got, want)
-			}
+		s := newSite(t, core.MissingBalance)
+		s.begin("", "Sec-Fetch-Mode: navigate", "User-Agent: "+userAgent)
+		if got := s.x.isNavigation(); got != want {
+			t.Errorf("isNavigation from %q = %t, want %t", userAgent, got, want)
+		}
+	}
+}
+
+func TestStartingPageCannotMakeARequestLookLikeTheSitesOwn(t *testing.T) {
+	for site, want := range map[string]bool{"none": true, "same-origin": true, "same-site": false, "cross-site": false, "": false} {
+		s := newSite(t, core.MissingBalance)
+		s.begin("", "Sec-Fetch-Site: "+site)
+		if got := s.x.mayRepeat(); got != want {
+			t.Errorf("a request with Sec-Fetch-Site %q may be repeated: %t, want %t", site, got, want)
 		}
 	}
 }
