@@ -14,6 +14,7 @@ type FileEnd struct {
 	Repeats  int    // the number of lines that equal Last
 	Alike    int    // the number of lines with the label of Last
 	Section  string // the last setting at the top level of a YAML file, such as "routes"; "" if there is none
+	Allowed  int    // the number of items of the allow list with which a YAML file ends
 }
 
 // EndOf returns the end of a text in UTF-8.
@@ -36,8 +37,13 @@ func EndOfYAML(text []byte) FileEnd {
 			e.Section = strings.TrimSpace(string(name))
 		}
 	}
+	if m := finalAllowList.FindSubmatch(text); m != nil {
+		e.Allowed = bytes.Count(bytes.TrimSpace(m[1]), []byte("\n")) + 1
+	}
 	return e
 }
+
+var finalAllowList = regexp.MustCompile(`\sallow:[ \t\r]*((?:\n[ \t]*- +["']?[0-9a-fA-F.:/]+["']?[ \t\r]*(?:#.*)?)+)\s*$`)
 
 // lineLabel matches the part of a line that stays when its value is edited: the name of a setting, or the first word of a comment.
 var lineLabel = regexp.MustCompile(`^\s*(#\s*\pL+|[\w-]+:)`)
@@ -50,13 +56,14 @@ func (e FileEnd) IsCutOffIn(text []byte) bool {
 	switch {
 	case e.Section != "" && countPrefixes(text, e.Section) == 0:
 		return true
+	case now.HasBreak && now.Lines < e.Lines && e.Lines-now.Lines < e.Allowed: // a revoked client must not wait
+		return false
 	case now.Last == e.Last || countLines(text, e.Last) >= e.Repeats:
 		return false
-	case e.HasBreak && !now.HasBreak:
-		return true
 	}
 	isEdited := e.Alike > 0 && now.Alike >= e.Alike && lineLabel.FindString(now.Last) == lineLabel.FindString(e.Last)
-	return now.Lines < e.Lines && !isEdited
+	endsEarly := now.Lines < e.Lines || (e.HasBreak && !now.HasBreak)
+	return endsEarly && !isEdited
 }
 
 func countLines(text []byte, want string) (count int) {
