@@ -170,7 +170,9 @@ func TestBothProgramsAcceptAnAllowListOnAUnixSocket(t *testing.T) {
 
 func TestFileWithACredentialIsMarked(t *testing.T) {
 	t.Setenv("ORIGIN", "a%b")
-	for rule, want := range map[string]bool{`X-Origin: "${ORIGIN}"`: true, "Authorization: Bearer abc": true, `Authorization: ""`: false, "X-Site: shop": false} {
+	t.Setenv("STAGE", "production")
+	for rule, want := range map[string]bool{`X-Stage: "${STAGE}"`: false, `X-Cache-Key: "{host}{url}"`: false,
+		`X-Origin: "${ORIGIN}"`: true, "Authorization: Bearer abc": true, `Authorization: ""`: false, "X-Site: shop": false} {
 		for program, write := range programs {
 			if got := write(withRule(t, "", "pool: app, request_headers: { "+rule+" }")).HasSecrets; got != want {
 				t.Errorf("%s with the header rule %s: HasSecrets = %t, want %t", program, rule, got, want)

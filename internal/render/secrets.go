@@ -18,7 +18,9 @@ func hasSecrets(text []byte, cfg *core.Config) bool {
 	if slices.ContainsFunc(cfg.Variables, isSecret) || slices.ContainsFunc(inURLs, isInText) {
 		return true
 	}
-	setsSecret := func(rule core.HeaderRule) bool { return len(rule.Values) > 0 && route.IsSecretName(rule.Name) }
+	setsSecret := func(rule core.HeaderRule) bool {
+		return slices.ContainsFunc(rule.Values, hasFixedText) && route.IsSecretName(rule.Name)
+	}
 	needsSecret := func(f core.FieldMatch) bool { return f.Exact != "" && route.IsSecretName(f.Name) }
 	for i := range cfg.Listeners {
 		l := &cfg.Listeners[i]
@@ -39,7 +41,17 @@ func hasSecrets(text []byte, cfg *core.Config) bool {
 func isInPrivateField(v core.Variable) bool {
 	setting := strings.ToLower(v.Setting)
 	namesSite := strings.HasSuffix(setting, "headers.host") || containsAny(setting, ".x-forwarded-host", ".x-forwarded-proto", ".x-forwarded-port", ".x-forwarded-prefix")
-	return containsAny(setting, ".request_headers.", ".match.headers.", ".match.query.") && !namesSite
+	return containsAny(setting, ".request_headers.", ".match.headers.", ".match.query.") && !namesSite && !isPlainWord(v)
+}
+
+// isPlainWord reports whether v is a short word under an ordinary name, such as STAGE=production.
+func isPlainWord(v core.Variable) bool {
+	return len(v.Value) < minPathToken && strings.Trim(string(v.Value), "abcdefghijklmnopqrstuvwxyz") == "" && !route.IsSecretName(v.Name)
+}
+
+// hasFixedText reports whether a value has more than parts of the request, and separators between them.
+func hasFixedText(t core.Template) bool {
+	return slices.ContainsFunc(t.Ops, func(op core.KeyOp) bool { return op.From == core.FromLiteral && strings.Trim(op.Name, " /:|-_.") != "" })
 }
 
 // minPathToken is the length from which a variable in a path is taken for a token, as in the URL of a webhook.
