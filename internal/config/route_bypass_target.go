@@ -4,7 +4,6 @@ package config
 // matching the requests that a stranger would send.
 
 import (
-	"cmp"
 	"fmt"
 	"net/netip"
 	"slices"
@@ -114,17 +113,29 @@ func sampleHost(rt *core.Route) string {
 	return strings.Replace(rt.Match.Hosts[0], "*", "sample", 1)
 }
 
+// withEachHost returns the entrances, followed by their copies for the given host, unless that is "".
+func withEachHost(entrances []entrance, host string) []entrance {
+	all := slices.Clone(entrances)
+	for _, e := range entrances {
+		if host != "" {
+			e.host = host
+			all = append(all, e)
+		}
+	}
+	return all
+}
+
 // findOpenTarget returns a route that gives a stranger the result of the rewrite of restricted, or nil. A route
 // that spells out that result is open on purpose.
 func findOpenTarget(lv *core.ListenerView, restricted *core.Route, entrances []entrance) *core.Route {
 	text := restricted.Rewrite.Text
 	page := strings.Replace(text, "*", "sample", 1)
-	for _, e := range entrances {
+	for _, e := range withEachHost(entrances, sampleHost(restricted)) {
 		rest, isWithin := strings.CutPrefix(page, e.to)
 		if !isWithin {
 			continue
 		}
-		r := core.Request{Method: "GET", Host: cmp.Or(sampleHost(restricted), e.host), Target: e.from + rest, Client: netip.MustParseAddr("192.0.2.1")}
+		r := core.Request{Method: "GET", Host: e.host, Target: e.from + rest, Client: netip.MustParseAddr("192.0.2.1")}
 		if len(restricted.Match.Methods) > 0 {
 			r.Method = restricted.Match.Methods[0]
 		}

@@ -16,7 +16,10 @@ func TestOpenResultOfARestrictedRewriteIsAnError(t *testing.T) {
 		site   = "{ pool: app }"
 	)
 	for routes, want := range map[string]bool{
-		admin + site:  true,
+		admin + site: true,
+		"{ match: { host: admin.test }, allow: 10.0.0.0/8, rewrite: /admin/*, pool: app }, " + site:                                  true,
+		"{ match: { host: admin.test }, allow: 10.0.0.0/8, rewrite: /admin/*, pool: app }, { match: { host: www.test }, pool: app }": true,
+		"{ match: { host: admin.test }, allow: 10.0.0.0/8, rewrite: /admin/*, pool: app }, " + closed + site:                         false,
 		admin + strip: true,
 		admin + "{ match: { host: a.test }, pool: app }":                                                   true,
 		"{ match: { path: /metrics }, allow: 10.0.0.0/8, rewrite: /actuator/metrics, pool: app }, " + site: true,
