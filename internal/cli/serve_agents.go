@@ -15,7 +15,7 @@ import (
 const askRunningFor = 3 * time.Second
 
 // checkAgentsAtUpgrade returns an error if the running process uses nodes of agents that cfg leaves out, because their
-// keys would move. The file does not show these nodes, and gossip brings them only after the upgrade.
+// keys would move, or their agents could no longer drain them. The file does not show these nodes, and gossip brings them only after the upgrade.
 func checkAgentsAtUpgrade(ctx context.Context, cfg *core.Config) error {
 	closed := map[core.PoolID]bool{}
 	for i := range cfg.Pools {
@@ -35,18 +35,17 @@ func checkAgentsAtUpgrade(ctx context.Context, cfg *core.Config) error {
 	pools, _ := c.Pools(ctx) // the upgrade may move the socket, or replace a process that no longer responds
 	for i := range pools {
 		if ids := nodesOfAgents(&pools[i]); closed[pools[i].ID] && len(ids) > 0 {
-			return fmt.Errorf(`pool %s would lose the nodes that agents have added (%s), because it lists nodes of its own; `+
+			return fmt.Errorf(`pool %s would ignore the agents of %s, because it lists nodes of its own; `+
 				`add the entry "agents" to its nodes, or stop those agents, and then upgrade; flags change only by a restart`, pools[i].ID, human.FirstFew(ids))
 		}
 	}
 	return nil
 }
 
-// nodesOfAgents returns the nodes that only agents list.
+// nodesOfAgents returns the nodes that agents list.
 func nodesOfAgents(p *core.PoolStatus) (ids []string) {
-	isOther := func(source string) bool { return source != "agent" }
 	for i := range p.Nodes {
-		if sources := p.Nodes[i].Sources; len(sources) > 0 && !slices.ContainsFunc(sources, isOther) {
+		if slices.Contains(p.Nodes[i].Sources, "agent") {
 			ids = append(ids, string(p.Nodes[i].ID))
 		}
 	}
