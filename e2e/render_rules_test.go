@@ -224,7 +224,7 @@ pools: { pads: { nodes: [ "%s" ] } }
 		{target: "/?amode=debug", want: "200"}, {target: "/sync", want: "204"}, {target: "/sync?a=since", want: "204"},
 		{target: "/sync?a&since", want: "200"}, {target: "/sync", fields: "X-Old: 1", want: "200"},
 		{method: "DELETE", target: "/", want: "403"}, {method: "delete", target: "/", want: "403"},
-		{target: "/inner", fields: "X-Forwarded-For: 10.0.0.1", want: "202"}, {target: "/inner", fields: "X-Forwarded-For: 192.0.2.7", want: "200"},
+		{target: "/inner", fields: "X-Forwarded-For: 10.0.0.1", want: "202"}, {target: "/inner", fields: "X-Forwarded-For: 192.0.2.7", want: "403"},
 	} {
 		if got := q.send(t, addresses); !strings.HasPrefix(got, q.want) {
 			t.Errorf("request %+v: got %q, want status %s", q, got, q.want)

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"roost/internal/core"
-	"roost/internal/traffic/route"
 )
 
 // haproxyMatch holds the conditions of a route, each with a leading space.
@@ -92,12 +91,7 @@ func (h *haproxy) clientACL(b *writer, l *core.Listener, number int) {
 	if r.Match.Clients.Contains(netip.MustParseAddr("::ffff:0.0.0.0")) && !r.Match.Clients.Covers(allIPv4) {
 		h.broken.add(l, r, matchClient, "HAProxy finds IPv4 clients in an IPv6 network such as ::/0; write 2000::/3 for all public IPv6 addresses")
 	}
-	name := fmt.Sprintf("client_%d", number)
-	if route.KeepsOut(r) || l.Settings.Protocol == core.ServesTCP {
-		networkACL(b, name, clientVariable, r.Match.Clients)
-	} else {
-		admissionACL(b, name, l, r.Match.Clients)
-	}
+	networkACL(b, fmt.Sprintf("client_%d", number), clientVariable, r.Match.Clients)
 }
 
 // networkACL defines an ACL for the requests whose variable has an address in networks.

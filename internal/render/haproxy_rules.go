@@ -146,6 +146,10 @@ func (h *haproxy) answer(l *core.Listener, number int, r *core.Route) {
 	if r.Allow != nil {
 		allowed := h.allowList(l, r)
 		h.line("\thttp-request return status 403 if%s !%s", when, allowed)
+	} else if r.Match.Clients != nil && (r.Reply == nil || r.Reply.Status < 400) {
+		name := fmt.Sprintf("admitted_%d", number)
+		admissionACL(&h.writer, name, l, r.Match.Clients)
+		h.line("\thttp-request return status 403 if%s !%s", when, name)
 	}
 	reply := r.Reply
 	switch {

@@ -46,20 +46,19 @@ func TestAllowMustAdmitThePublicClientsThatAnUntrustedPeerNames(t *testing.T) {
 	}
 }
 
-func TestRequestThatNamesAStrangerSkipsOnlyRoutesThatKeepNobodyOut(t *testing.T) {
+func TestRequestThatNamesAStrangerStaysOnTheRouteOfItsPeer(t *testing.T) {
 	for _, c := range []struct {
 		name, peer string
 		edit       func(*core.Route)
-		matches    bool
 		status     int
 	}{
-		{"open", "10.0.0.1", func(*core.Route) {}, false, 0},
-		{"open, for a public peer", "203.0.113.1", func(*core.Route) {}, true, 0},
-		{"rate", "10.0.0.1", func(rt *core.Route) { withRate(rt, perMinute(9, false)) }, false, 0},
-		{"block", "10.0.0.1", func(rt *core.Route) { rt.Reply = &core.Reply{Status: 404} }, true, 404},
-		{"auth", "10.0.0.1", func(rt *core.Route) { rt.Auth = &core.Auth{Users: "users"} }, true, 403},
-		{"allow for insiders", "10.0.0.1", func(rt *core.Route) { rt.Allow = networks("10.0.0.0/24") }, true, 403},
-		{"allow for all", "10.0.0.1", func(rt *core.Route) { rt.Allow = networks("0.0.0.0/0 ::/0") }, true, 0},
+		{"open", "10.0.0.1", func(*core.Route) {}, 403},
+		{"open, for a public peer", "203.0.113.1", func(*core.Route) {}, 0},
+		{"rate", "10.0.0.1", func(rt *core.Route) { withRate(rt, perMinute(9, false)) }, 403},
+		{"block", "10.0.0.1", func(rt *core.Route) { rt.Reply = &core.Reply{Status: 404} }, 404},
+		{"auth", "10.0.0.1", func(rt *core.Route) { rt.Auth = &core.Auth{Users: "users"} }, 403},
+		{"allow for insiders", "10.0.0.1", func(rt *core.Route) { rt.Allow = networks("10.0.0.0/24") }, 403},
+		{"allow for all", "10.0.0.1", func(rt *core.Route) { rt.Allow = networks("0.0.0.0/0 ::/0") }, 0},
 	} {
 		inner := newRoute(t, "/inner", "")
 		inner.Match.Clients = networks("10.0.0.0/8 203.0.113.0/24")
@@ -67,8 +66,8 @@ func TestRequestThatNamesAStrangerSkipsOnlyRoutesThatKeepNobodyOut(t *testing.T)
 		w := worldWith(t, inner)
 		w.peer.Addr = netip.MustParseAddr(c.peer)
 		reply := w.accept(lines("GET /inner HTTP/1.1", "Host: h", "X-Forwarded-For: 192.0.2.7"))
-		if matches := w.x.Record.Route == inner; matches != c.matches || int(reply.Status) != c.status {
-			t.Errorf("%s: route matches: %t, reply %+v; want %t, and status %d", c.name, matches, reply, c.matches, c.status)
+		if matches := w.x.Record.Route == inner; !matches || int(reply.Status) != c.status {
+			t.Errorf("%s: route matches: %t, reply %+v; want a match, and status %d", c.name, matches, reply, c.status)
 		}
 	}
 }

@@ -18,13 +18,6 @@ func MatchesClient(m *core.Match, client netip.Addr) bool {
 	return m.Clients == nil || m.Clients.Contains(plainAddress(client))
 }
 
-// matchesSender reports whether r meets rt's condition on the client. A request that is relayed for a stranger goes on
-// to later routes, as the stranger's own would. It stays with a route that keeps clients out, so that no client
-// can leave such a route by naming an address.
-func matchesSender(rt *core.Route, r *core.Request) bool {
-	return MatchesClient(&rt.Match, r.Client) && (KeepsOut(rt) || !RelaysStranger(rt, r))
-}
-
 // noteExemption records rt if it exempts the client from later restrictions of the same patterns. rt must
 // match the request, or a spelling of its path.
 func (s *matcher) noteExemption(rt *core.Route, r *core.Request) {

@@ -86,7 +86,7 @@ func appliesAfter(rewriter, rt *core.Route, patterns []core.Pattern, rewriterIsF
 func (s *matcher) closesOtherPool(lv *core.ListenerView, place uint32, r *core.Request, pool core.PoolID) bool {
 	for next, c := range s.candidates(lv, r, place+1) {
 		m := &next.Match
-		if next.Reply == nil && matchesConditions(next, r) && (len(m.Paths) == 0 || resemblesAny(c.patterns(m), r.Path, s.formOf(r))) {
+		if next.Reply == nil && matchesConditions(m, r) && (len(m.Paths) == 0 || resemblesAny(c.patterns(m), r.Path, s.formOf(r))) {
 			return next.PoolID != pool
 		}
 	}
