@@ -16,7 +16,7 @@ type placementValues struct {
 
 func (p *poolDraft) placementSetting(d *decoder) setting {
 	return choice(d, "placement", "balanced", []string{"balanced", "by_name"}, []bool{false, true}, &p.conf.Intent.ByName,
-		"How the table gives each key its order of nodes. `balanced` evens out the nodes' shares, and lets a replacement inherit the keys of the node that it replaces. The table then depends on the pool's history, so several balancers must form a cluster. With `by_name`, it depends only on the names and weights of the nodes, so balancers agree without a cluster or any state, except on the sessions that each remembers. Without this setting and outside a cluster, a pool whose sessions begin by the table is balanced without a history, so that lone balancers agree on new keys. Changing the placement moves nearly all keys once, so a pool of sessions or rooms needs `roost reload --remap`. See [Placing by name](load.md#placing-by-name).").storeIn(&p.placement)
+		"How the table gives each key its order of nodes. `balanced` evens out the nodes' shares, and lets a replacement inherit the keys of the node that it replaces. The table then depends on the pool's history, so several balancers must form a cluster. With `by_name`, it depends only on the names and weights of the nodes, so balancers agree without a cluster or any state, except on the sessions that each remembers. Without this setting and outside a cluster, a pool whose sessions begin by the table and are remembered is balanced without a history, so that lone balancers agree on new keys. Changing the placement moves nearly all keys once, so a pool of sessions or rooms needs `roost reload --remap`. See [Placing by name](load.md#placing-by-name).").storeIn(&p.placement)
 }
 
 func (p *poolDraft) maxNodesSetting(d *decoder) setting {
@@ -64,7 +64,8 @@ func (p *poolDraft) findSessionsByTable(routes []*routeDraft) {
 		isRemembered := func(k core.KeyProgram) bool { return route.CookieOf(&k) != "" && s.Remember > 0 }
 		return r.rt.OnMissing == core.MissingClientIP || (r.rt.OnMissing != core.MissingSetCookie && !all(r.rt.Keys, isRemembered))
 	}
-	p.conf.BeginsByTable = s.NewKeys != core.NewKeysByLoad && slices.ContainsFunc(routes, beginsAtHome)
+	// Without a memory, the few keys that a table without a history moves needlessly would lose their sessions.
+	p.conf.BeginsByTable = s.Remember > 0 && s.NewKeys != core.NewKeysByLoad && slices.ContainsFunc(routes, beginsAtHome)
 	if p.conf.BeginsByTable {
 		p.placement.clearEffective() // written out, the default would give the tables a history
 	}

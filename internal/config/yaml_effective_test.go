@@ -82,6 +82,10 @@ func meaning(cfg *core.Config) *core.Config {
 		}
 		c.Pools = append(c.Pools, p)
 	}
+	c.Routes = withoutGuess(c.Routes)
+	for i := range c.Listeners {
+		c.Listeners[i].Routes = withoutGuess(c.Listeners[i].Routes)
+	}
 	return &c
 }
 
@@ -200,4 +204,14 @@ func TestTheEffectiveConfigurationShowsNoSecret(t *testing.T) {
 	if !strings.Contains(string(cfg.Effective), "secret: /etc/roost/secret # ") {
 		t.Errorf("the effective configuration lacks the secret's path with a comment:\n%s", cfg.Effective)
 	}
+}
+
+// withoutGuess returns copies of routes without the field that follows from GuessedSessions.
+func withoutGuess(routes []*core.Route) (copies []*core.Route) {
+	for _, r := range routes {
+		c := *r
+		c.LearnsOnlyNew = false
+		copies = append(copies, &c)
+	}
+	return copies
 }

@@ -80,6 +80,8 @@ type SetPin struct {
 type RemovePin struct {
 	Pool PoolID
 	Key  string
+	// IsListed is set if the key has a line in the pool's tenants file, so that the pin has no effect.
+	IsListed bool
 }
 
 // SetHomes overrides the number of homes per key in a pool. A value of 0 removes the override.

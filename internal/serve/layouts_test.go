@@ -60,6 +60,9 @@ func TestStartWithAnotherLayoutRefusesOnlyItsTenants(t *testing.T) {
 	lb = start(t, moved, testOptions{})
 	lb.wantResponse("/t/acme", "b /t/acme")
 	lb.wantResponse("/t/ann%40x", "key_escaped")
+	lb = start(t, strings.Replace(tenantFile(t), `match: { path: "/t/*" }`, `match: { methods: GET }`, 1), testOptions{})
+	lb.wantResponse("/t/acme/./x", "a /t/acme/./x")
+	lb.wantResponse("/t/./acme/x", "key_ambiguous")
 }
 
 func TestConnectionsOfATenantThatMovesAreClosed(t *testing.T) {

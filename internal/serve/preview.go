@@ -17,7 +17,7 @@ func (b *Balancer) Preview(ctx context.Context, c core.Change) (api.Changed, err
 	if err := b.checkTenantsServed(c); err != nil {
 		return api.Changed{}, err
 	}
-	t, err := b.control.Try(ctx, withTime(c, time.Now()))
+	t, err := b.control.Try(ctx, b.withListing(withTime(c, time.Now())))
 	if err == nil && t.Next != t.Edits {
 		err = b.checkLoop(c, t.Next)
 	}
@@ -33,7 +33,7 @@ func (b *Balancer) Preview(ctx context.Context, c core.Change) (api.Changed, err
 // ChangeAsShown is like Change, but applies c only if its preview still has the given etag.
 func (b *Balancer) ChangeAsShown(ctx context.Context, c core.Change, etag string) (api.Changed, error) {
 	return b.changeIf(ctx, c, func() error {
-		t, err := b.control.Try(ctx, withTime(c, time.Now()))
+		t, err := b.control.Try(ctx, b.withListing(withTime(c, time.Now())))
 		if err == nil && t.ETag() != etag {
 			return &core.ChangeError{Code: core.CodeRevisionChanged, Text: "something has changed since the dry run; repeat the dry run"}
 		}

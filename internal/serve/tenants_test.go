@@ -4,8 +4,12 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
+
+	"roost/internal/core"
+	"roost/internal/testkit/porttest"
 )
 
 // withTenantLines returns a tenantFile with a tenants file, and a function that rewrites the latter.
@@ -49,4 +53,55 @@ func TestStatusShowsAnOlderTenantsFileBesideAnotherLayout(t *testing.T) {
 		}
 		lb.end()
 	}
+}
+
+func TestCommandsCannotGiveATenantAnotherMachine(t *testing.T) {
+	t.Parallel()
+	text, rewrite := withTenantLines(t)
+	rewrite("acme,held\nacme,b\n")
+	lb := start(t, text, testOptions{})
+	change := func(c core.Change) error {
+		_, err := lb.Change(t.Context(), c, nil)
+		return err
+	}
+	entry := regexp.MustCompile(`, "b=([^"]*)"`).FindStringSubmatch(text)
+	lb.write(strings.Replace(text, entry[0], "", 1))
+	lb.mustReload()
+	add := core.AddNode{Pool: "tenants", Node: core.Node{ID: "b", Addr: porttest.Free(t), Weight: core.WeightOne}}
+	if err := change(add); err == nil || !strings.Contains(err.Error(), "has had its tenants at") {
+		t.Errorf("adding the name b with another address: %v, want a refusal", err)
+	}
+	add.Node.Addr = entry[1]
+	if err := change(add); err != nil {
+		t.Fatalf("adding the name b with its old address: %v", err)
+	}
+	if err := change(core.RemoveNode{Pool: "tenants", Node: "b"}); err == nil || !strings.Contains(err.Error(), "no other node") {
+		t.Errorf("removing a node with a tenant: %v, want a refusal", err)
+	}
+}
+
+func TestStoredPinCannotUndoAMove(t *testing.T) {
+	t.Parallel()
+	text, rewrite := withTenantLines(t)
+	unlisted := regexp.MustCompile(`, tenants: "[^"]*"`).ReplaceAllString(text, "")
+	lb := start(t, strings.Replace(unlisted, "keeps: data, shards: a", "keeps: cache", 1), testOptions{})
+	if _, err := lb.Change(t.Context(), core.SetPin{Pool: "tenants", Pin: core.PinIntent{Key: "acme", Nodes: []core.NodeID{"a"}}}, nil); err != nil {
+		t.Fatal(err)
+	}
+	rewrite("acme,held\nacme,b\n")
+	lb.write(text)
+	if r := lb.Remap(t.Context(), false); !r.OK {
+		t.Fatalf("the switch to keeps: data has failed: %+v", r.Errors)
+	}
+	lb.write(strings.Replace(unlisted, "shards: a", "shards: a, pins: { acme: { nodes: [ b ] } }", 1))
+	if r := lb.Remap(t.Context(), false); r.OK {
+		t.Fatal("--remap has dropped the line of a tenant whose stored pin names its old node")
+	}
+	if _, err := lb.Change(t.Context(), core.RemovePin{Pool: "tenants", Key: "acme"}, nil); err != nil {
+		t.Fatal(err)
+	}
+	if r := lb.Remap(t.Context(), false); !r.OK {
+		t.Fatalf("--remap has failed without the stored pin: %+v", r.Errors)
+	}
+	lb.wantResponse("/t/acme", "b /t/acme")
 }

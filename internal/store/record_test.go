@@ -69,7 +69,7 @@ func TestRecordsCoverEveryField(t *testing.T) {
 	for _, c := range []struct {
 		of     any
 		fields int
-	}{{core.Edits{}, 4}, {core.EditKey{}, 3}, {core.PoolEdits{}, 5}, {core.Node{}, 11 + 1 /* Local is live state */}, {core.Hold{}, 4}, {core.Stamp{}, 3}, {core.PinIntent{}, 3}} {
+	}{{core.Edits{}, 4}, {core.EditKey{}, 3}, {core.PoolEdits{}, 5}, {core.Node{}, 11 + 2 /* Local and OffLimits are live state */}, {core.Hold{}, 4}, {core.Stamp{}, 3}, {core.PinIntent{}, 3}} {
 		if n := reflect.TypeOf(c.of).NumField(); n != c.fields {
 			t.Errorf("%T has %d fields, but records cover %d: store the others too", c.of, n, c.fields)
 		}

@@ -63,7 +63,9 @@ func appendFields(fields []field, typ reflect.Type, parent field) []field {
 		inner, nested := structIn(sf.Type)
 		// A pointer to a struct is also a setting of its own, which switches a feature on.
 		if !nested || sf.Type.Kind() == reflect.Pointer {
-			fields = append(fields, f)
+			own := f
+			own.name = cmp.Or(f.name, "has "+strings.ToLower(sf.Name))
+			fields = append(fields, own)
 		}
 		if nested {
 			fields = appendFields(fields, inner, f)

@@ -13,7 +13,15 @@ import (
 // PlacesByLoad reports whether an unknown session, whose choice is c, may take the least loaded node.
 func (m Memory) PlacesByLoad(c Choice, setting core.NewKeys, now mono.Time) bool {
 	allowed := setting == core.NewKeysByLoad || (setting == core.NewKeysAuto && m.table.Shared.Load())
-	return allowed && c.Free && now >= m.table.PlacesFrom
+	return allowed && c.Free && now >= m.table.PlacesFrom.Load()
+}
+
+// DelayPlacing makes a pool's unknown sessions go by the table until the given time. Call it when the pool stops placing all
+// sessions that way, because the memory may lack some that have begun.
+func DelayPlacing(live *core.PoolLive, until mono.Time) {
+	if table := live.Choices.Load(); table != nil {
+		table.PlacesFrom.Store(until)
+	}
 }
 
 // Propose proposes a node for an unknown session, or with NoNode that it goes by the table. It returns

@@ -98,6 +98,8 @@ func TestPlacesByLoad(t *testing.T) {
 	m, _ := Of(p)
 	check("memory added by a reload", m, start.Add(lifetime)-1, false, false)
 	check("a lifetime after that reload", m, start.Add(lifetime), false, true)
+	DelayPlacing(p.Live, start.Add(2*lifetime))
+	check("after a reload that ends by_table", m, start.Add(2*lifetime)-1, false, false)
 }
 
 func TestWithdrawnSessionIsUnknownOnAllBalancers(t *testing.T) {

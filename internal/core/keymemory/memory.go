@@ -35,7 +35,7 @@ func Configure(live *core.PoolLive, lifetime time.Duration, inCluster bool, now 
 	case !has:
 		table := &keytable.Table{Created: now}
 		if live.LackedChoices.Load() {
-			table.PlacesFrom = now.Add(lifetime)
+			table.PlacesFrom.Store(now.Add(lifetime))
 		}
 		table.ByTable.Store(inCluster)
 		live.Choices.Store(table)

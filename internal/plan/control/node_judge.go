@@ -39,10 +39,10 @@ func (w *World) judgeProbe(now mono.Time, r *core.ProbeResult) {
 		// each.
 		w.do(ProbeNow{Pool: r.Pool, Node: r.Node})
 	}
-	if p.mover != nil && n.memory != r.Memory {
+	if p.mover != nil && n.memory != float32(r.Memory) {
 		w.activity.add(p)
 	}
-	n.memory = r.Memory
+	n.memory = float32(r.Memory)
 	w.hurryChecks(now, p, n)
 	w.applyHealth(now, p, n, &before)
 	if n.checkFailure != failedBefore || n.health.State != before.State {
@@ -214,7 +214,7 @@ type counters struct {
 }
 
 func readCounters(l *core.Live) counters {
-	return counters{l.Requests.Load(), l.ConnectFail.Load(), l.Broken.Load(), l.Errors.Load(), uint32(l.Aborted.Load()), uint32(l.DoubleEnds.Load())}
+	return counters{l.Requests.Load(), l.ConnectFail.Load(), l.Broken.Load(), l.Errors.Load(), uint32(l.Aborted.Load()), l.DoubleEnds.Load()}
 }
 
 // readPassive returns the request outcomes since the last call. doubled is true the first time that

@@ -192,7 +192,7 @@ func (w *World) probedMemory(p *pool, n *node) float64 {
 	if n.memory == 0 || !n.listed || p.healthSettings(n).Kind != core.HealthHTTP || !w.shouldProbe(p, n) {
 		return 0
 	}
-	return math.Round(n.memory*100) / 100
+	return math.Round(float64(n.memory)*100) / 100
 }
 
 // memoryOf returns the memory use of a pool's nodes. Probe results take precedence over agents'

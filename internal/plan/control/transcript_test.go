@@ -306,7 +306,7 @@ func (s *player) count(pool, id string, fields []string) {
 		case "data": // received on an open connection
 			n.live.LastData.Store(mono.Time(s.now))
 		case "double_ends":
-			n.live.DoubleEnds.Add(uint64(by))
+			n.live.DoubleEnds.Add(uint32(by))
 		case "in_flight":
 			n.live.InFlight.Add(by)
 			p.live.InFlight.Add(by)

@@ -95,6 +95,26 @@ func TestIssuedKeysAreLearned(t *testing.T) {
 	}
 }
 
+func TestGuessedSessionsLearnOnlyIDsThatWereCreated(t *testing.T) {
+	for _, c := range []issue{
+		{"GET /", "302", "Location: /?job=new", "", false},
+		{"POST /", "303", "Location: /?job=new", "", false},
+		{"GET /", "200", "A: b", `<a href="/?job=new">`, false},
+		{"POST /", "200", "A: b", `{"job":"new"}`, false},
+		{"POST /", "201", "A: b", `{"job":"new"}`, true},
+		{"POST /", "202", "Location: /?job=new", "", true},
+		{"POST /", "200", "X-Job: new", "", true},
+		{"GET /", "200", "Set-Cookie: s=new", "", true},
+	} {
+		s, run := c.prepare(t)
+		s.snap.Listeners[0].Routes[1].LearnsOnlyNew = true
+		run()
+		if learned := s.nodeOf("new") != core.NoNode; learned != c.learned {
+			t.Errorf("%+v: learned = %t", c, learned)
+		}
+	}
+}
+
 func TestFurtherIDsInABodyAreLearned(t *testing.T) {
 	const id = "0f3a9c51"
 	const member = `{"job":"` + id + `"}`
@@ -108,6 +128,7 @@ func TestFurtherIDsInABodyAreLearned(t *testing.T) {
 		{"POST /", strings.Repeat(`{"job":7}`, 9) + member, id, true},
 		{"POST /", strings.Repeat(`{"job":"12345678"}`, maxIssuedValues) + member, id, false},
 		{"GET /", `{"job":"first"}` + member, id, false},
+		{"POST /?job=old", `{"job":"old"}` + member, id, false},
 	} {
 		s, run := issue{request: c.request, status: "200", field: "A: b", body: c.body}.prepare(t)
 		run()

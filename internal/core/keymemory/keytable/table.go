@@ -52,7 +52,7 @@ type Table struct {
 	Shared atomic.Bool
 	// PlacesFrom is the time from which unknown sessions may be placed by load. Until then, an unknown session may have
 	// gone by the table while the pool had no memory. It must not change once the table is in use.
-	PlacesFrom mono.Time
+	PlacesFrom mono.Atomic
 }
 
 type level struct {
@@ -175,7 +175,8 @@ func (t tick) age(now tick) time.Duration {
 
 // CopyKey returns a small table that treats one key as t does.
 func (t *Table) CopyKey(key uint64) *Table {
-	c := &Table{Created: t.Created, PlacesFrom: t.PlacesFrom}
+	c := &Table{Created: t.Created}
+	c.PlacesFrom.Store(t.PlacesFrom.Load())
 	c.Shared.Store(t.Shared.Load())
 	if t.proposals.Load() != nil {
 		c.proposal(key).Store(t.proposal(key).Load())
