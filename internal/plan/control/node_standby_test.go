@@ -55,6 +55,9 @@ func TestOnlyANodeThatDeclinedBesideAHealthyOneIsAStandby(t *testing.T) {
 func TestWritesAwaitTheFirstCheckAfterAStart(t *testing.T) {
 	s := newStage(t, Origin{})
 	s.do(Configured{roomsConfig("ab", withHTTPChecks)})
+	s.want("rooms wait before the check", s.node("a").Live.WritesFrom.Load() > s.now, false)
+	s = newStage(t, Origin{})
+	s.do(Configured{cacheConfig("ab", withHTTPChecks)})
 	s.want("writes wait before the check", s.node("a").Live.WritesFrom.Load() > s.now, true)
 	s.check("a", core.ProbeResult{OK: true})
 	s.want("writes wait after the check", s.node("a").Live.WritesFrom.Load() > s.now, false)
