@@ -97,6 +97,7 @@ func TestUpgradeWithoutStoredTablesKeepsThePlacement(t *testing.T) {
 		m.bin = filepath.Join(shortDir(t), "roost")
 		install(t, first, m.bin)
 		m.config = strings.Replace(memberConfig, "health: { probe: /healthz }", "keeps: sessions\n    remember: off", 1)
+		m.more = "routes: [ { key: path } ]"
 		boot(t, m)
 		was := m.places(t)
 		install(t, roostBinary(t), m.bin)

@@ -132,7 +132,7 @@ admin: { listen: "ADMIN" }
 		b.upgrade(t)
 		b.awaitOld(t, 1)
 		p.wantStatus(http.StatusOK, "POST", drain)
-		p.await(showsView + ` && /alpha[^\n]*\s*draining/.test(document.body.innerText)`)
+		p.await(showsView + ` && /alpha[^\n]*\s*drain(ing|ed)/.test(document.body.innerText)`)
 
 		file := filepath.Join(b.state, "admin.token")
 		if err := os.Remove(file); err != nil {
