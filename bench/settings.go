@@ -32,6 +32,6 @@ func settingsCases() []Case {
 		{Name: "rsa-handshake", About: "a full TLS 1.3 handshake (RSA-2048) per 100 B GET, 32 at once, one core", Front: TLS, RSA: true,
 			Pinned: true, Threads: 1, Conns: 32, Path: pathSmall, PerRequest: true},
 		{Name: "conversation", About: "50 KB POST to a pool that keeps conversations, 32 connections, one core", Pinned: true, Threads: 1,
-			Conns: 32, Path: pathSmall, Post: 50_000, Keeps: "conversations"},
+			Conns: 32, Path: pathSmall, Post: 50_000, Keeps: "conversations", Goal: Goal{CPU, 1.1, 0.5}},
 	}
 }

@@ -98,7 +98,7 @@ func TestMemoryPerPoolIsWithinBudget(t *testing.T) {
 	if budgettest.Delegate(t) {
 		return
 	}
-	const pools, maxLive, maxAllocated = 300, 15_500, 43_000
+	const pools, maxLive, maxAllocated = 300, 15_000, 42_000
 	lb := start(t, manyPools(1, 80), testOptions{})
 	lb.storage.Settle(t.Context()) // storing a table uses a large compressor
 	empty, _ := heapStats()
