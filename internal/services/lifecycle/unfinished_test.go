@@ -67,7 +67,19 @@ func TestRequestedStopSparesOnlyAProgramThatSaves(t *testing.T) {
 			"it ignores SIGTERM": {func(time.Duration, int64) Observed { return Observed{} }, 10 * time.Second},
 			"it hangs in a loop": {func(d time.Duration, _ int64) Observed { return Observed{CPU: d} }, 30 * time.Second},
 			"it goes on serving": {func(d time.Duration, now int64) Observed {
+				return Observed{CPU: d, Written: uint64(d), Stored: uint64(d), LastSent: now, LastReceived: now}
+			}, 10 * time.Second},
+			"it goes on streaming": {func(d time.Duration, now int64) Observed {
 				return Observed{CPU: d, Written: uint64(d), LastSent: now}
+			}, 10 * time.Second},
+			"it saves while a stream is open": {func(d time.Duration, now int64) Observed {
+				return Observed{Written: uint64(d), Stored: uint64(min(d, time.Minute)), LastSent: now}
+			}, 70 * time.Second},
+			"it saves to another server": {func(d time.Duration, _ int64) Observed {
+				return Observed{Uploaded: uint64(min(d, time.Minute))}
+			}, 70 * time.Second},
+			"a timer writes a row": {func(d time.Duration, _ int64) Observed {
+				return Observed{Written: uint64(d/(8*time.Second)) * 16 << 10}
 			}, 10 * time.Second},
 			"it responds, computes, and then writes": {func(d time.Duration, now int64) Observed {
 				writing := min(max(d, 25*time.Second), time.Minute)
