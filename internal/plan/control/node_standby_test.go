@@ -61,7 +61,9 @@ func TestWritesAwaitTheFirstCheckAfterAStart(t *testing.T) {
 	s.want("writes wait before the check", s.node("a").Live.WritesFrom.Load() > s.now, true)
 	s.check("a", core.ProbeResult{OK: true})
 	s.want("writes wait after the check", s.node("a").Live.WritesFrom.Load() > s.now, false)
-	s.run(firstCheckWait)
+	s.run(s.world.pools[0].conf.Health.Timeout)
+	s.want("writes wait for as long as a check may take", s.node("b").Live.WritesFrom.Load() > s.now, true)
+	s.run(firstCheckDelay)
 	s.want("writes wait for a slow check", s.node("b").Live.WritesFrom.Load() > s.now, false)
 }
 
