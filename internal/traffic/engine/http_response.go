@@ -22,17 +22,13 @@ import (
 //	                       (compress.go) takes those that are compressed
 //	setResponseTimeouts    called after each part
 //	endResponse            the response is complete, but the upload may go on
-//	endAttempt             both are over, or one is truncated (http_exchange.go)
+//	endAttempt             both are over, or one is truncated (http_attempt.go)
 
 var (
 	errNoResponse        = errors.New("the node closed the connection without a response")
 	errTruncatedHead     = errors.New("the node closed the connection in the middle of the response head")
 	errUnexpectedInterim = errors.New("the node sent an unexpected interim response or upgrade")
 )
-
-// maxEventPause replaces the pool's BodyTimeout for an event stream. Many servers send no heartbeat, and a client that
-// reconnects may miss events or lose its session. TCP keep-alive and health checks detect a peer that is gone, as for a WebSocket.
-const maxEventPause = 24 * time.Hour
 
 // readResponse reads and forwards the node's response.
 func (l *loop) readResponse(node *conn) {
@@ -162,9 +158,7 @@ func (l *loop) readResponseHead(ex *exchange, b []byte, errno syscall.Errno) boo
 			out := ex.AppendResponse(l.writeBuf[:0], &ex.res, view, l.now)
 			node.noteKeepAlive(&ex.res, view)
 			ex.phase = phaseResponseBody
-			if ex.IsSubscription(&ex.res, view) {
-				ex.Settings().BodyTimeout = maxEventPause
-			}
+			ex.long.isSubscription = ex.IsSubscription(&ex.res, view)
 			switch {
 			case ex.DropsBody():
 				return l.sendNotModified(ex, out, rest, errno == errEnd)

@@ -19,10 +19,11 @@ import (
 
 // longResponse is an exchange's state as a long connection.
 type longResponse struct {
-	phase       responsePhase
-	hasDeadline bool   // the gRPC call has a deadline
-	rekeyed     bool   // a change of key made the response a stray
-	since       coarse // when the head arrived, or when the move began
+	phase          responsePhase
+	hasDeadline    bool   // the gRPC call has a deadline
+	rekeyed        bool   // a change of key made the response a stray
+	isSubscription bool   // see mayStayQuiet
+	since          coarse // when the head arrived, or when the move began
 }
 
 type responsePhase uint8

@@ -147,14 +147,36 @@ func TestOnlyASubscriptionOutlastsTheBodyTimeout(t *testing.T) {
 		{"GET", "text/plain" + chunked, false},
 		{"POST", "text/event-stream" + chunked, false},
 	} {
-		s := newEarlyLoop(t)
+		s := newSessionLoop(t, func(s *setup) { s.pool.BodyTimeout = core.DefaultBodyTimeout })
 		s.send(1<<20, c.method+" /k HTTP/1.1\r\nHost: h\r\n\r\n")
 		node := s.node(0)
 		node.receive([]byte("HTTP/1.1 200 OK\r\nContent-Type: " + c.response))
 		s.settle()
-		s.pass(10 * nodePauseLimit)
+		s.pass(4 * core.DefaultBodyTimeout)
 		if node.closed == c.stays {
 			t.Errorf("%s with the response %q: the stream is cut: %t", c.method, c.response, node.closed)
+		}
+	}
+}
+
+func TestQuietSubscriptionEndsAtADrainOrAChangedTimeout(t *testing.T) {
+	for name, c := range map[string]struct {
+		timeout time.Duration
+		change  func(*core.NodeView)
+	}{
+		"a changed timeout": {5 * time.Second, func(*core.NodeView) {}},
+		"a drain":           {core.DefaultBodyTimeout, func(n *core.NodeView) { n.AdminState = core.AdminDraining }},
+		"a failed check":    {core.DefaultBodyTimeout, func(n *core.NodeView) { n.Health = core.Unhealthy }},
+	} {
+		s := newSessionLoop(t, func(s *setup) { s.pool.BodyTimeout = c.timeout })
+		s.send(1<<20, "GET /k HTTP/1.1\r\nHost: h\r\n\r\n")
+		node := s.node(0)
+		node.receive([]byte("HTTP/1.1 200 OK\r\nContent-Type: text/event-stream\r\n\r\n:\n"))
+		s.settle()
+		s.changePool(func(p *core.PoolView) { c.change(&p.Nodes[0]) })
+		s.pass(2 * c.timeout)
+		if !node.closed {
+			t.Errorf("the stream is still open after %s", name)
 		}
 	}
 }

@@ -180,7 +180,7 @@ func (l *loop) nodeTimeout(ex *exchange) {
 		}
 	case ex.awaitsWorker(): // the node is not being read; pieceEncoded restarts the timeout
 	case u.early == responseEnded: // uploadTimeout limits the client's pause
-	case ex.phase == phaseResponseBody && uploads: // in bidirectional streaming, one side may be idle
+	case ex.phase == phaseResponseBody && (uploads || l.mayStayQuiet(ex)): // in bidirectional streaming, one side may be idle
 		l.arm(ex.node, ex.Settings().BodyTimeout)
 	case ex.phase == phaseResponseBody:
 		l.failAttempt(ex, core.StageBody, core.FaultTimeout, errResponseBodyTimeout)
