@@ -202,9 +202,11 @@ func (m *Metrics) collectCounts(ch chan<- prometheus.Metric) {
 	t := m.counters.Load()
 	for l := range t.distinctListeners() {
 		for to, w := range l.rows {
-			for class := range w.requests {
-				for why := range w.requests[class] {
-					counterIfAny(ch, requestsDesc, &w.requests[class][why], l.name, to.route, to.pool, className(class), core.Why(why).String())
+			for class := range classes {
+				for why := range core.Why(numReasons) {
+					if n := w.requestsOf(class, why); n > 0 {
+						counter(ch, requestsDesc, n, l.name, to.route, to.pool, className(class), why.String())
+					}
 				}
 			}
 			counterIfAny(ch, bytesInDesc, &w.bytesIn, l.name, to.route, to.pool)

@@ -104,11 +104,28 @@ type routing struct{ route, pool string }
 
 // row holds the counters of one routing on one listener.
 type row struct {
-	requests          [classes][numReasons]atomic.Uint64
+	requests [classes - 2][numReasons]atomic.Uint64 // 1xx to 5xx
+	// unusual holds the classes "none" and "other". They are rare, and narrower counters fit a row into a smaller size class.
+	unusual           [2][numReasons]atomic.Uint32
 	failed            atomic.Uint64
 	bytesIn, bytesOut atomic.Uint64
 	whole             *histogram // request durations of the route, across all listeners
 	pool              *poolCounts
+}
+
+func (w *row) addRequest(class int, why core.Why) {
+	if class == 0 || class == classes-1 {
+		w.unusual[min(class, 1)][why].Add(1)
+	} else {
+		w.requests[class-1][why].Add(1)
+	}
+}
+
+func (w *row) requestsOf(class int, why core.Why) uint64 {
+	if class == 0 || class == classes-1 {
+		return uint64(w.unusual[min(class, 1)][why].Load())
+	}
+	return w.requests[class-1][why].Load()
 }
 
 const (
@@ -195,7 +212,7 @@ func (m *Metrics) Observe(r *core.Record) {
 	if w == nil {
 		w = l.row(r.Route)
 	}
-	w.requests[min(int(r.Status)/100, classes-1)][r.Why].Add(1)
+	w.addRequest(min(int(r.Status)/100, classes-1), r.Why)
 	if r.BytesIn > 0 {
 		w.bytesIn.Add(uint64(r.BytesIn))
 	}

@@ -94,9 +94,9 @@ func (m *Metrics) EachRoute(f func(listener, route string, requests, failed uint
 	for l := range m.counters.Load().distinctListeners() {
 		for to, w := range l.rows {
 			var all uint64
-			for class := range w.requests {
-				for why := range w.requests[class] {
-					all += w.requests[class][why].Load()
+			for class := range classes {
+				for why := range core.Why(numReasons) {
+					all += w.requestsOf(class, why)
 				}
 			}
 			if all > 0 {
