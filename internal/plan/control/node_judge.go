@@ -27,7 +27,7 @@ func (w *World) judgeProbe(now mono.Time, r *core.ProbeResult) {
 	awaited := p.awaitsCheck(n)
 	n.noteCheck(now, r, checkRules{settings: p.healthSettings(n), checksTraffic: p.checksTraffic(n), hasOwners: p.hasOwners()})
 	if r.OK && n.health.State == core.Healthy {
-		p.healthyCheckAt = now
+		p.noteHealthyCheck(now)
 	}
 	if !r.Declined {
 		n.live.WritesFrom.Store(0)

@@ -67,6 +67,15 @@ func TestWritesAwaitTheFirstCheckAfterAStart(t *testing.T) {
 	s.want("writes wait for a slow check", s.node("b").Live.WritesFrom.Load() > s.now, false)
 }
 
+func TestSilentNodeCostsNoWriteBesideAHealthyOne(t *testing.T) {
+	s := newStage(t, Origin{})
+	s.do(Configured{cacheConfig("ab", withHTTPChecks, func(p *core.Pool) { p.Health.Timeout = 5 * time.Second })})
+	isRefused := func() bool { return s.node("b").Live.WritesFrom.Load() >= s.now.Add(core.IssuerWait) }
+	s.want("writes are refused while no check has passed", isRefused(), true)
+	s.check("a", core.ProbeResult{OK: true})
+	s.want("writes are refused after one has", isRefused(), false)
+}
+
 func TestAddressOfAHostNameIsCheckedByThatName(t *testing.T) {
 	n := &node{conf: core.Node{Sources: []core.Source{{Kind: core.HostScheme + ":app1.internal:8080"}}}}
 	if got := new(pool).probeSettings(n).Host; got != "app1.internal:8080" {
