@@ -23,6 +23,7 @@ const startingPage = `<!doctype html>
 <html lang="en">
 <meta name="viewport" content="width=device-width, initial-scale=1">
 <meta name="color-scheme" content="light dark">
+<meta name="referrer" content="no-referrer">
 <title>Starting…</title>
 <body style="font-family: system-ui, sans-serif; text-align: center; margin: 20vh 1em">
 <h1>This service is starting</h1>
@@ -48,15 +49,17 @@ func (x *Exchange) isNavigation() bool {
 	if !isPlainGet || x.InSubrequest() || x.sendToAll || !isWatchedBrowser(fieldValue(x.head, x.text, "user-agent")) {
 		return false
 	}
-	return fieldValue(x.head, x.text, "sec-fetch-mode") == "navigate"
+	return fieldValue(x.head, x.text, "sec-fetch-mode") == "navigate" && fieldValue(x.head, x.text, "sec-fetch-dest") == "document" // a download shows no page
 }
 
 // mayRepeat reports whether a reload equals the request. It would turn a link on another site into a request from the
-// service's own, with its strict cookies. It would also spend a rate limit, or a ticket of an authentication service.
+// service's own, with its strict cookies. It would also lose the Referer, and spend a rate limit or a ticket of an
+// authentication service.
 func (x *Exchange) mayRepeat() bool {
 	site := fieldValue(x.head, x.text, "sec-fetch-site")
 	rt := x.Record.Route
-	return (site == "none" || site == "same-origin") && rt.Auth == nil && rt.Rates == nil
+	isUnlinked := (site == "none" || site == "same-origin") && fieldValue(x.head, x.text, "referer") == ""
+	return isUnlinked && rt.Auth == nil && rt.Rates == nil
 }
 
 // isWatchedBrowser reports whether a User-Agent is that of a browser with a window. A headless one would take

@@ -15,7 +15,7 @@ func TestOnlyABrowserWithAWindowGetsTheStartingPage(t *testing.T) {
 		"python-requests/2.32.3":                                                 false,
 	} {
 		s := newSite(t, core.MissingBalance)
-		s.begin("", "Sec-Fetch-Mode: navigate", "User-Agent: "+userAgent)
+		s.begin("", "Sec-Fetch-Mode: navigate", "Sec-Fetch-Dest: document", "User-Agent: "+userAgent)
 		if got := s.x.isNavigation(); got != want {
 			t.Errorf("isNavigation from %q = %t, want %t", userAgent, got, want)
 		}
@@ -29,5 +29,17 @@ func TestStartingPageCannotMakeARequestLookLikeTheSitesOwn(t *testing.T) {
 		if got := s.x.mayRepeat(); got != want {
 			t.Errorf("a request with Sec-Fetch-Site %q may be repeated: %t, want %t", site, got, want)
 		}
+	}
+}
+
+func TestDownloadsAndLinksGetNoStartingPage(t *testing.T) {
+	s := newSite(t, core.MissingBalance)
+	s.begin("", "Sec-Fetch-Mode: navigate", "Sec-Fetch-Dest: empty", "User-Agent: Mozilla/5.0")
+	if s.x.isNavigation() {
+		t.Error("a download counts as a navigation")
+	}
+	s.begin("", "Sec-Fetch-Site: same-origin", "Referer: https://h/cart")
+	if s.x.mayRepeat() {
+		t.Error("a request with a Referer may be repeated, although a reload would lose that")
 	}
 }
