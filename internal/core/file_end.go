@@ -14,7 +14,7 @@ type FileEnd struct {
 	Repeats  int    // the number of lines that equal Last
 	Alike    int    // the number of lines with the label of Last
 	Section  string // the last setting at the top level of a YAML file, such as "routes"; "" if there is none
-	Allowed  int    // the number of items of the allow list with which a YAML file ends
+	AllowAt  int    // the line of the allow list with which a YAML file ends, or 0
 }
 
 // EndOf returns the end of a text in UTF-8.
@@ -37,13 +37,14 @@ func EndOfYAML(text []byte) FileEnd {
 			e.Section = strings.TrimSpace(string(name))
 		}
 	}
-	if m := finalAllowList.FindSubmatch(text); m != nil {
-		e.Allowed = bytes.Count(bytes.TrimSpace(m[1]), []byte("\n")) + 1
+	if at := finalAllowList.FindIndex(text); at != nil {
+		e.AllowAt = bytes.Count(text[:at[0]], []byte("\n")) + 1
 	}
 	return e
 }
 
-var finalAllowList = regexp.MustCompile(`\sallow:[ \t\r]*((?:\n[ \t]*- +["']?[0-9a-fA-F.:/]+["']?[ \t\r]*(?:#.*)?)+)\s*$`)
+// finalAllowList matches "allow:", followed only by addresses, comments and blank lines.
+var finalAllowList = regexp.MustCompile(` allow:(\s*(- +["']?[0-9a-fA-F.:/]+["']?|#.*))+\s*$`)
 
 // lineLabel matches the part of a line that stays when its value is edited: the name of a setting, or the first word of a comment.
 var lineLabel = regexp.MustCompile(`^\s*(#\s*\pL+|[\w-]+:)`)
@@ -56,7 +57,7 @@ func (e FileEnd) IsCutOffIn(text []byte) bool {
 	switch {
 	case e.Section != "" && countPrefixes(text, e.Section) == 0:
 		return true
-	case now.HasBreak && now.Lines < e.Lines && e.Lines-now.Lines < e.Allowed: // a revoked client must not wait
+	case e.AllowAt > 0 && now.HasBreak && EndOfYAML(text).AllowAt == e.AllowAt: // a revoked client must not wait
 		return false
 	case now.Last == e.Last || countLines(text, e.Last) >= e.Repeats:
 		return false
