@@ -63,6 +63,9 @@ func TestStartWithAnotherLayoutRefusesOnlyItsTenants(t *testing.T) {
 	lb = start(t, strings.Replace(tenantFile(t), `match: { path: "/t/*" }`, `match: { methods: GET }`, 1), testOptions{})
 	lb.wantResponse("/t/acme/./x", "a /t/acme/./x")
 	lb.wantResponse("/t/./acme/x", "key_ambiguous")
+	lb = start(t, strings.Replace(tenantFile(t), "{ pool: site }", "{ match: { host: site.test }, pool: site }, { key: none, pool: tenants }", 1), testOptions{})
+	lb.wantResponse("/about", " /about")
+	lb.wantResponse("//t/acme/x", "key_ambiguous")
 }
 
 func TestConnectionsOfATenantThatMovesAreClosed(t *testing.T) {

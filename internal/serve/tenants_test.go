@@ -71,6 +71,9 @@ func TestCommandsCannotGiveATenantAnotherMachine(t *testing.T) {
 	if err := change(add); err == nil || !strings.Contains(err.Error(), "has had its tenants at") {
 		t.Errorf("adding the name b with another address: %v, want a refusal", err)
 	}
+	if _, err := lb.Preview(t.Context(), add); err == nil {
+		t.Error("the preview of that change has succeeded")
+	}
 	add.Node.Addr = entry[1]
 	if err := change(add); err != nil {
 		t.Fatalf("adding the name b with its old address: %v", err)
@@ -93,10 +96,19 @@ func TestStoredPinCannotUndoAMove(t *testing.T) {
 	if r := lb.Remap(t.Context(), false); !r.OK {
 		t.Fatalf("the switch to keeps: data has failed: %+v", r.Errors)
 	}
-	lb.write(strings.Replace(unlisted, "shards: a", "shards: a, pins: { acme: { nodes: [ b ] } }", 1))
+	pinned := strings.Replace(unlisted, "shards: a", "shards: a, pins: { acme: { nodes: [ b ] } }", 1)
+	lb.write(pinned)
 	if r := lb.Remap(t.Context(), false); r.OK {
 		t.Fatal("--remap has dropped the line of a tenant whose stored pin names its old node")
 	}
+	lb.end()
+	lb = start(t, pinned, testOptions{})
+	if r := lb.Remap(t.Context(), false); r.OK {
+		t.Fatal("--remap has dropped that line after a restart")
+	}
+	lb.write(text)
+	lb.mustReload()
+	lb.write(pinned)
 	if _, err := lb.Change(t.Context(), core.RemovePin{Pool: "tenants", Key: "acme"}, nil); err != nil {
 		t.Fatal(err)
 	}

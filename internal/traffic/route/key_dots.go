@@ -27,7 +27,7 @@ func MayNameOtherKey(p *core.KeyProgram, path string) bool {
 // segmentMayChange is MayNameOtherKey for the segment at index. Dots that stay below that segment are harmless, and an
 // object store takes them as part of a name.
 func segmentMayChange(path string, index int) bool {
-	if !hasDotSegment(path) && !strings.Contains(path, "//") {
+	if !MayResolveElsewhere(path) {
 		return false
 	}
 	depth := 0
@@ -44,4 +44,9 @@ func segmentMayChange(path string, index int) bool {
 		}
 	}
 	return false
+}
+
+// MayResolveElsewhere reports whether a path has a dot segment, or two slashes in a row.
+func MayResolveElsewhere(path string) bool {
+	return hasDotSegment(path) || strings.Contains(path, "//")
 }
