@@ -55,7 +55,7 @@ pools: { p: { nodes: [ "a=%s", "b=%s" ], keeps: %s } }
 		failures()
 		found := b.status(t).Problems
 		i := slices.IndexFunc(found, func(p core.Problem) bool { return p.Code == "requests_failing" && strings.HasSuffix(p.Text, " at b.") })
-		if i < 0 && keeps == "cache" { // the node may lose its keys so soon that too few requests fail
+		if i < 0 && (keeps == "cache" || keeps == "conversations") { // the node may lose its keys so soon that too few requests fail
 			i = slices.IndexFunc(found, func(p core.Problem) bool { return p.Code == "node_suspect" && p.Subject.Node == "b" })
 		}
 		if i >= 0 {
