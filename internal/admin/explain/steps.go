@@ -127,6 +127,8 @@ func (s *report) cause() string {
 		return "the balancer has started with a file that may give tenants other nodes; see 'roost status'"
 	case "pool_empty", "pool_full", "owner_unreachable", "layouts_differ":
 		return "no node can accept the request"
+	case "possible_standby":
+		return "no node passes its health check, and one that may be a standby gets only GET and HEAD; write fallback: try if no node is a standby"
 	case "slash_required":
 		return "the rewrite removes the whole path, so the client is redirected to " + s.a.Location
 	case "address_forbidden":

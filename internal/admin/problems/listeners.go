@@ -97,7 +97,7 @@ func isNotHTTP(code string) bool {
 func reportedElsewhere(code string) bool {
 	switch code {
 	case "client_gone", "https_required", "address_forbidden", "listener_retired", "too_many_connections", "clear_text_on_tls", "lookup_failed",
-		"service_starting", "service_unavailable", "pool_empty", "owner_unreachable", "relay_unreachable", "upgrade_refused", "too_many_requests",
+		"service_starting", "service_unavailable", "pool_empty", "possible_standby", "owner_unreachable", "relay_unreachable", "upgrade_refused", "too_many_requests",
 		"auth_denied", "auth_failed", "auth_timeout", "auth_unavailable", "auth_required", "users_unreadable":
 		return true
 	}

@@ -115,7 +115,7 @@ func outageRows(t *testing.T, results, least int) (rows []outageRow) {
 }
 
 func TestFailingNodeKeepsTheSessionsThatTheGuidePromises(t *testing.T) {
-	for _, row := range outageRows(t, 2, 15) {
+	for _, row := range outageRows(t, 2, 16) {
 		s := standalone(t, cacheConfig("abc", withSessions, withDefaultTimes, withDefaultEjection))
 		moved, closed := playOutage(s, row)
 		s.want(row.text+": sessions moved", moved, row.results[0] == "move")

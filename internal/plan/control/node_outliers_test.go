@@ -250,8 +250,9 @@ func TestIssuedIDsWaitForACrashedNodeUntilTheGraceEnds(t *testing.T) {
 	for second := range 40 {
 		s.refuseRequest("a")
 		s.run(time.Second - 3*tickEvery)
-		if second != 29 && second != 30 {
-			s.want(fmt.Sprint("MayReturn after ", second+1, " s"), s.node("a").MayReturn, second < 30)
+		if n := s.node("a"); second != 29 && second != 30 {
+			s.want(fmt.Sprint("InGrace after ", second+1, " s"), n.InGrace, second < 3)
+			s.want(fmt.Sprint("MayReturn after ", second+1, " s"), n.MayReturn, second >= 3 && second < 30)
 		}
 	}
 }

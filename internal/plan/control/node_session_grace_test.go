@@ -18,7 +18,7 @@ func TestUnhealthyNodeKeepsItsSessionsWhileItIsReachableAndInGrace(t *testing.T)
 	for i, step := range []struct {
 		seconds         int
 		connected, want bool
-	}{{4, true, true}, {1, false, false}, {24, true, true}, {3, true, false}} {
+	}{{4, true, true}, {3, false, true}, {1, false, false}, {21, true, true}, {3, true, false}} {
 		for range step.seconds {
 			c.all(Probed{core.ProbeResult{Pool: "fn", Node: "a", Addr: "a:80", MachineAnswered: true, Connected: step.connected, Reason: "failed"}})
 			c.runFor(time.Second)
@@ -55,7 +55,10 @@ func TestSessionsGetTheWholeGraceTimeInEachOutage(t *testing.T) {
 	s.do(Configured{cacheConfig("ab", withSessions, func(p *core.Pool) { p.Intent.Nodes[0].Addr = "a:81" })})
 	s.want("InGrace at another address", failFor(0), true)
 	s.refuseRequest("a")
-	s.want("InGrace after a refused request", s.node("a").InGrace, false)
+	s.want("InGrace after a refused request", s.node("a").InGrace, true)
+	s.run(core.RefusalGrace)
+	s.refuseRequest("a")
+	s.want("InGrace after refusals for the whole grace", s.node("a").InGrace, false)
 
 	s = standalone(t, cacheConfig("ab"))
 	s.want("InGrace of a cache", failFor(0), false)

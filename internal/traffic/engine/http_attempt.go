@@ -34,6 +34,7 @@ func (l *loop) attempt(ex *exchange, input []byte) {
 	if ex.Record.Tries > 0 {
 		ex.Refresh(l.engine.opts.Snapshot.Load()) // the last attempt may have taken long
 	}
+	ex.FallBack(l.engine.opts.Snapshot.Load(), l.now)
 	if t := l.transferToAwait(ex); t != nil {
 		l.suspendInput(ex, input)
 		l.awaitTransfer(ex, t)

@@ -271,25 +271,23 @@ func TestSessionSkipsADeadMachineWhileNoNodeIsHealthy(t *testing.T) {
 
 // The first node that returns from a restart of the whole pool would otherwise get every waiting request.
 func TestWaitingSessionTriesOnlyItsOwnNodeInAShortOutage(t *testing.T) {
-	s := newLoopWithSession(t, func(set *setup) {
-		set.pool.QueueLen = 8
-		set.pool.QueueTimeout = 5 * time.Second
-	}, oneNode, otherNode)
+	s := newLoopWithSession(t, func(set *setup) { set.pool.QueueLen = 8 }, oneNode, otherNode)
 	s.changePool(func(p *core.PoolView) {
 		p.RecentlyUp = true
 		for i := range p.Nodes {
 			p.Nodes[i].Health = core.Unhealthy
 			p.Nodes[i].EffectiveWeight = 0
+			p.Nodes[i].InGrace = true
 		}
 	})
 	s.dialsHang = true
 	s.client(1<<20, getRequest)
-	for dial, isOwn := range []bool{true, false, true, true, true} {
-		if got := s.live().InFlight.Load() == 1; got != isOwn || len(s.dialled) != dial+1 {
-			t.Fatalf("dial %d of %d goes to the session's node: %v, want %v", dial+1, len(s.dialled), got, isOwn)
+	for dial := range 16 {
+		if own := s.live().InFlight.Load(); own != 1 || len(s.dialled) != dial+1 {
+			t.Fatalf("after %d dials, the session's node has %d attempts, want %d dials and 1 attempt", len(s.dialled), own, dial+1)
 		}
 		s.node(dial).finishConnect(syscall.ECONNREFUSED)
-		s.run(500*time.Millisecond, nil)
+		s.run(400*time.Millisecond, nil)
 	}
 	if len(s.records) > 0 {
 		t.Errorf("%d requests have ended, want the only one to wait", len(s.records))

@@ -17,11 +17,10 @@ type search struct {
 	hash        core.KeyHash // of the key; random without one
 	followsSlot bool         // there is a key, and it is neither pinned nor a moved group
 
-	total        poolLoad
-	keyLoad      keyload.Load // without this request; zero if the key is not counted
-	isNewSession bool         // the session has no node yet
-	confined     bool         // the key has requests in flight, but has not earned more nodes than its homes; see isConfined
-	ending       *core.Live   // the node of an attempt that would end first and free its slot, or nil
+	total    poolLoad
+	keyLoad  keyload.Load // without this request; zero if the key is not counted
+	confined bool         // the key has requests in flight, but has not earned more nodes than its homes; see isConfined
+	ending   *core.Live   // the node of an attempt that would end first and free its slot, or nil
 
 	affinity affinity
 	passed   passedNodes

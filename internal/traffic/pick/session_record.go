@@ -55,16 +55,11 @@ func Accepted(p *core.PoolView, a *core.Attempt, r *Request, now mono.Time) {
 // a peer's update arrives during the attempt. The attempt was then a wrong guess, and is no move.
 func learnedMeanwhile(p *core.PoolView, a *core.Attempt, r *Request, now mono.Time) bool {
 	m, ok := keymemory.Of(p)
-	if !ok || !r.session || a.Why == core.WhyCookie {
+	if !ok || !r.InSession() || a.Why == core.WhyCookie {
 		return false
 	}
 	s := search{pool: p, request: r, hash: a.Key, now: now}
 	known := m.Get(a.Key, now)
 	failedForPeer := r.PeerDialFailed && r.History.Tried(known.Node) // the loss of only the peer moves no session
-	if known.Node == a.Node || failedForPeer || !s.keepsSession(m, known) {
-		return false
-	}
-	// The request may have avoided the node after a refused connection. Once package control has taken Live.DialError,
-	// the backoff is the only trace of that refusal.
-	return !s.node(known.Node).InBackoff(now) || r.facts.has(onlySilence) || r.own == hasNoNode
+	return known.Node != a.Node && !failedForPeer && s.keepsSession(m, known)
 }

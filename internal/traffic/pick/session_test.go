@@ -192,7 +192,7 @@ func TestOnlyANewcomerWithRoomAdoptsSessions(t *testing.T) {
 	}
 }
 
-func TestSessionLeavesANodeInGraceThatHasJustRefused(t *testing.T) {
+func TestSessionTriesANodeInGraceThatHasJustRefusedAnother(t *testing.T) {
 	const own = 2
 	p, _ := sessionPool(t, core.NewKeysAuto, equal(4)...)
 	kill(p, own)
@@ -200,8 +200,8 @@ func TestSessionLeavesANodeInGraceThatHasJustRefused(t *testing.T) {
 	begin(t, p, cookieOf(p, own, 1), &pick.Request{}, own, core.WhyCookie)
 	p.Nodes[own].Live.BackoffUntil.Store(now + 1)
 	p.Nodes[own].Live.DialError.Store(&core.DialError{Rejected: true})
-	if got := visit(t, p, cookieOf(p, own, 1), 0, now); got == own {
-		t.Errorf("the session went to node %d, which is in backoff; want another node", got)
+	if got := visit(t, p, cookieOf(p, own, 1), 0, now); got != own {
+		t.Errorf("the session went to node %d, want its own node %d, which may have restarted", got, own)
 	}
 }
 

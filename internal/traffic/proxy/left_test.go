@@ -17,6 +17,7 @@ func TestRecordNamesTheNodeThatARetryLeft(t *testing.T) {
 			t.Errorf("Left after a retry on the same node = %+v, want none", got)
 		}
 		s.x.End(core.StageConnect, core.FaultRefused, nil, s.now)
+		s.setNode(s.x.Attempt.Node, core.AdminUp, core.Unhealthy)
 		s.choose()
 		if got := s.x.Record.Left; got != want {
 			t.Errorf("Left = %+v, want %+v", got, want)

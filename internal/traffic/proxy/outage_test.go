@@ -26,6 +26,9 @@ func TestUnsentRequestWaitsOutAShortOutage(t *testing.T) {
 				s.pool.Settings.QueueLen = 1
 				s.pool.Settings.QueueTimeout = core.NodeWait
 				test.change(s.pool)
+				for ref := range s.pool.Nodes { // all have lost their sessions
+					s.setNode(core.NodeRef(ref), core.AdminUp, core.Unhealthy)
+				}
 				round := func(r core.Obstacle) core.Obstacle {
 					for r == core.NoObstacle && s.x.End(core.StageConnect, test.fault, nil, s.now) == core.StepRetry {
 						r = s.choose()

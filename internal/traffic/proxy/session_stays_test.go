@@ -9,10 +9,11 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/traffic/pick"
+	"roost/internal/traffic/pick/retry"
 	"roost/internal/traffic/pick/sticky"
 )
 
-func TestSessionLeavesANodeInGraceOnlyIfItCannotConnect(t *testing.T) {
+func TestSessionOutlastsARestartOfItsNode(t *testing.T) {
 	eachKindOfSession(t, func(t *testing.T, s *site, node core.NodeRef, cookie string) {
 		s.setNode(node, core.AdminUp, core.Unhealthy)
 		s.pool.Nodes[node].InGrace = true
@@ -20,8 +21,17 @@ func TestSessionLeavesANodeInGraceOnlyIfItCannotConnect(t *testing.T) {
 		s.pool.Seal()
 		s.wantVisit(cookie, node)
 		s.begin(cookie)
-		if s.x.End(core.StageConnect, core.FaultRefused, nil, s.now) != core.StepRetry || s.choose() != core.NoObstacle || s.x.Attempt.Node == node {
-			t.Error("after a refused connection the request was not retried on another node")
+		for range 4 {
+			if step, r := s.x.End(core.StageConnect, core.FaultRefused, nil, s.now), s.choose(); step != core.StepRetry || !r.Parks() {
+				t.Fatalf("after a refused connection: step %v and obstacle %v, want the request to wait", step, r)
+			}
+			s.now = s.now.Add(retry.RestTime)
+			if r := s.choose(); r != core.NoObstacle {
+				t.Fatalf("Choose after the rest = %v, want a node", r)
+			}
+		}
+		if got, set := s.finish(); got != node || set != "" {
+			t.Errorf("the request went to node %d and got the cookie %q, want node %d and no new cookie", got, set, node)
 		}
 	})
 }
@@ -52,7 +62,7 @@ func TestSharedCookieKeepsItsValue(t *testing.T) {
 	}
 }
 
-func TestConnectionStaysOnItsBusyHomeInAGuessedCache(t *testing.T) {
+func TestConnectionStaysOnItsBusyHomeInAnImpliedCache(t *testing.T) {
 	for _, keepsConnections := range []bool{true, false} {
 		s := newSite(t, core.MissingClientIP)
 		s.pool.Settings.Keeps = core.KeepsCache

@@ -219,8 +219,8 @@ func TestSessionIsNotRetriedElsewhereWhileItsNodeRuns(t *testing.T) {
 		if s.x.End(core.StageHead, core.FaultReset, nil, s.now) != core.StepRetry || s.choose() != core.NoObstacle || s.x.Attempt.Node != node {
 			t.Fatalf("after a reset the attempt is on node %d, want a retry on the session's node %d", s.x.Attempt.Node, node)
 		}
-		if s.x.End(core.StageConnect, core.FaultRefused, nil, s.now) != core.StepRetry || s.choose() != core.NoObstacle || s.x.Attempt.Node == node {
-			t.Error("after a refused connection the request was not retried on another node")
+		if s.x.End(core.StageConnect, core.FaultRefused, nil, s.now) != core.StepRetry || !s.choose().Parks() {
+			t.Error("after a refused connection the request does not wait for its node")
 		}
 	})
 }

@@ -90,12 +90,23 @@ func TestChecksUntilSessionsLeave(t *testing.T) {
 		symptom Symptom
 		want    int
 	}{
-		{"refusal", nil, Refusal, 1},
+		{"refusal", nil, Refusal, 4},
+		{"refusal after a graceful shutdown", func(l *timeline) { l.check(10, Errors) }, Refusal, 4},
+		{"refusal after a common outage", func(l *timeline) { l.commonOutage(Refusal) }, Refusal, 4},
+		{"a passed check interrupts refusals", func(l *timeline) {
+			l.check(3, Refusal)
+			l.check(1, None)
+		}, Refusal, 4},
+		{"a good request interrupts refusals", func(l *timeline) {
+			l.check(3, Refusal)
+			l.request(1, None)
+		}, Refusal, 4},
+		{"refused requests and checks add up", func(l *timeline) { l.request(2, Refusal) }, Refusal, 2},
 		{"silence", nil, Silence, 4},
 		{"hang", nil, Hang, 31},
 		{"errors", nil, Errors, 31},
 		{"errors that stand out", func(l *timeline) { l.FailsAlone = true }, Errors, 6},
-		{"refusal without another node", func(l *timeline) { l.othersAreDown = true }, Refusal, 1},
+		{"refusal without another node", func(l *timeline) { l.othersAreDown = true }, Refusal, never},
 		{"silence without another node", func(l *timeline) { l.othersAreDown = true }, Silence, never},
 		{"errors without another node", func(l *timeline) { l.othersAreDown = true }, Errors, never},
 		{"silence after a common outage", func(l *timeline) { l.commonOutage(Silence) }, Silence, 12},
@@ -119,7 +130,7 @@ func TestChecksUntilSessionsLeave(t *testing.T) {
 		{"a machine that shuts down refuses first", func(l *timeline) {
 			l.check(1, Refusal)
 			l.check(1, Silence)
-		}, Silence, 0},
+		}, Silence, 2},
 		{"a bad response interrupts silence", func(l *timeline) {
 			l.check(3, Silence)
 			l.check(1, Errors)
@@ -377,7 +388,8 @@ func TestUpgradeKeepsTheGraceOfSessions(t *testing.T) {
 		{"a part of the grace", 21, Errors, Errors, 10},
 		{"the whole grace", 100, Errors, Errors, 0},
 		{"a recovery", 21, Errors, None, never},
-		{"a refusal", 1, Refusal, Refusal, 0},
+		{"a refusal that counts", 4, Refusal, Refusal, 0},
+		{"a refusal that does not count yet", 2, Refusal, Refusal, 2},
 		{"silence that counts", 4, Silence, Silence, 0},
 		{"silence that does not count yet", 3, Silence, Silence, 4},
 	} {

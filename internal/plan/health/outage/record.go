@@ -39,6 +39,7 @@ type Record struct {
 	lapses       run // silences of an unhealthy node, with only short gaps between them; no hangs
 	unanswered   unanswered
 	agreement    agreement
+	refusedSince mono.Time     // the first refusal since the node last accepted a connection; valid while the symptom is Refusal
 	passedAt     mono.Time     // of the last check, if it passed
 	reachedAt    mono.Time     // when a check last connected; after a hang, when that check began
 	comparedAt   mono.Time     // of the last call of Compare
@@ -116,6 +117,7 @@ func (r *Record) NoteRequests(o Observation) {
 		r.end()
 	case o.Symptom == None:
 		r.unseenErrors = run{}
+		r.refusedSince = 0
 		if r.lastCheck != Hang { // the kernel accepts raw connections for a hung program
 			r.unanswered = unanswered{}
 		}
@@ -132,8 +134,12 @@ func (r *Record) fail(o Observation) {
 		r.end()
 	}
 	r.failures.extend(o.At)
-	if o.Symptom == Refusal { // the process that had the errors is gone
-		r.unseenErrors = run{}
+	if r.symptom != Refusal {
+		r.refusedSince = 0
+	}
+	if o.Symptom == Refusal {
+		r.refusedSince = cmp.Or(r.refusedSince, o.At)
+		r.unseenErrors = run{} // the process that had the errors is gone
 	}
 	if o.Symptom == Silence && o.Unhealthy {
 		r.noteLapse(o.At)

@@ -29,6 +29,7 @@ func (s *Summary) Restore(now mono.Time) (r Record) {
 	}
 	r.fail(Observation{At: now, Symptom: s.Symptom, Unhealthy: true})
 	r.failures.first = now.Add(-s.GraceUsed)
+	r.refusedSince = r.failures.first
 	r.lastCheck = s.LastCheck
 	r.comparedAt = now
 	r.unanswered.counts = s.SilenceCounts

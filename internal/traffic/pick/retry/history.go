@@ -90,6 +90,11 @@ func (h *History) TriedPath(node core.NodeRef, via *core.RelayPath) bool {
 // because two hosts have not acknowledged direct attempts. Each further node would cost a second.
 func (h *History) BlamesOwnNetwork() bool { return h.unacked >= 2 && h.via == nil }
 
+// LeavePool forgets the nodes of the attempts so far, for a request that goes on in another pool.
+func (h *History) LeavePool() {
+	*h = History{attempts: h.attempts, failures: h.failures, drop: h.drop, droppedBy: core.NoNode}
+}
+
 // Translate rewrites the node references from one view of the pool to another.
 func (h *History) Translate(from, to *core.PoolView) {
 	if from.Table == to.Table {

@@ -10,7 +10,7 @@ import (
 //  1. A response stands, unless it is a 503.
 //  2. Nothing is retried once the client has a part of the response, and early data never is.
 //  3. In an outage, the request goes on to the next node or waits for one (outage.go), without using a try.
-//     If the node of its session or room is silent, the request waits for that node.
+//     If the node of its session or room is silent, or that of its session refuses it, the request waits for that node.
 //  4. After a busy response, the request goes to another node, unless its session or room binds it to the busy node.
 //  5. After a fault, the decision depends on how far the request got; see afterFault.
 //
@@ -19,17 +19,18 @@ import (
 
 // Facts describes an attempt that has ended, and its request.
 type Facts struct {
-	Pool        *core.PoolView
-	Attempt     *core.Attempt
-	Outcome     *core.Outcome
-	Replay      core.Replay
-	Kind        core.RequestKind
-	Session     bool   // the request belongs to a session, which another node does not have
-	AtOwnNode   bool   // the attempt went to the node that has that session, or to the owner of its room
-	PeerRefused bool   // a node has refused the peer that relayed the request
-	Excused     bool   // the client has caused the failure, which therefore says nothing about the node
-	Others      Others // needed only after a busy response
-	IsLastNode  bool   // max_nodes leaves the request no untried node; needed only after a broken connection
+	Pool          *core.PoolView
+	Attempt       *core.Attempt
+	Outcome       *core.Outcome
+	Replay        core.Replay
+	Kind          core.RequestKind
+	Session       bool   // the request belongs to a session, which another node does not have
+	AtOwnNode     bool   // the attempt went to the node that has that session, or to the owner of its room
+	RefusalCounts bool   // that node has refused this request for core.RefusalGrace
+	PeerRefused   bool   // a node has refused the peer that relayed the request
+	Excused       bool   // the client has caused the failure, which therefore says nothing about the node
+	Others        Others // needed only after a busy response
+	IsLastNode    bool   // max_nodes, or a pool with a fallback, leaves the request no untried node; needed only after a broken connection
 }
 
 // Others describes the nodes that a request may use, and has not tried.
@@ -75,10 +76,13 @@ func (h *History) decide(f *Facts) Reason {
 		return ResponseBegun
 	case f.Replay.EarlyData:
 		return EarlyData
-	case f.waitsForOwnNode():
+	case f.MetSilence() && f.mayWaitForOwnNode(): // one request cannot tell whether the node or the network has failed
 		h.Allow(f.Attempt.Node)
 		return OwnNodeSilent
-	case h.waitsForDownNode(f):
+	case f.waitsOutRefusal():
+		h.Allow(f.Attempt.Node)
+		return OwnNodeRefuses
+	case h.passesDownNode(f):
 		return NodeDown
 	case h.WaitsForLoadingNode(f):
 		return NodeLoading

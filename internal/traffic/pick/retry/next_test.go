@@ -39,7 +39,7 @@ type request struct {
 // newRequest returns a GET to a working pool. settings is a line of the pool's YAML.
 func newRequest(t *testing.T, settings string) *request {
 	t.Helper()
-	file := "listeners: { web: { address: ':80' } }\nroutes: [ { pool: app } ]\npools:\n  app:\n    nodes: [ '10.0.0.1:80' ]\n    " + settings
+	file := "listeners: { web: { address: ':80' } }\nroutes: [ { key: path, pool: app } ]\npools:\n  app:\n    nodes: [ '10.0.0.1:80' ]\n    " + settings
 	cfg, problems := config.Parse("roost.yaml", []byte(file))
 	if problems.Failed() {
 		t.Fatalf("%q: %v", settings, problems)

@@ -1,6 +1,7 @@
 package retry
 
 import (
+	"math"
 	"time"
 
 	"roost/internal/core"
@@ -9,8 +10,8 @@ import (
 // When all nodes of a pool are down, they may only be restarting. A request then tries up to core.MaxTries
 // nodes, rests in the queue, and begins again.
 
-// restTime is the least time between two rounds of attempts.
-const restTime = 250 * time.Millisecond
+// RestTime is the least time between two rounds of attempts.
+const RestTime = 250 * time.Millisecond
 
 // WaitsForOutage reports whether a request that reaches no node should join the queue, and [History.Rest] there.
 func (h *History) WaitsForOutage(p *core.PoolView, kind core.RequestKind) bool {
@@ -36,7 +37,7 @@ func (h *History) Rest() time.Duration {
 		return 0
 	}
 	h.n = 0
-	return restTime
+	return RestTime
 }
 
 // IsOutage reports whether an obstacle from package pick is due to nodes that are down, rather than to nodes
@@ -54,11 +55,26 @@ func (h *History) IsOutage(p *core.PoolView, r core.Obstacle) bool {
 	return r == core.PoolEmpty
 }
 
-// waitsForOwnNode reports whether the attempt has met silence at the node of its session or room. One request cannot tell
-// whether the node or the network has failed, so it leaves that decision to the control plane.
-func (f *Facts) waitsForOwnNode() bool {
+// mayWaitForOwnNode reports whether the attempt went to the node of its session or room, and may be repeated there.
+func (f *Facts) mayWaitForOwnNode() bool {
 	_, forbidden := ForbidsResend(f.Pool, f.Replay, f.Outcome.Sent)
-	return f.AtOwnNode && f.MetSilence() && !forbidden
+	return f.AtOwnNode && !forbidden
+}
+
+// metRefusal reports whether the node's machine has rejected the connection of the attempt, or that of the relaying peer.
+func (f *Facts) metRefusal() bool {
+	switch o := f.Outcome; o.Fault {
+	case core.FaultRefused, core.FaultTLS:
+		return o.Stage == core.StageConnect && f.Attempt.Addr != ""
+	case core.FaultRelay:
+		return f.PeerRefused
+	}
+	return false
+}
+
+// waitsOutRefusal reports whether the request tries the node of its session again, because that node may be restarting.
+func (f *Facts) waitsOutRefusal() bool {
+	return f.metRefusal() && f.Pool.KeepsSessions() && !f.RefusalCounts && f.mayWaitForOwnNode()
 }
 
 // MetSilence reports whether the attempt has failed without any sign from the node's machine.
@@ -68,8 +84,16 @@ func (f *Facts) MetSilence() bool {
 	return silent && o.Stage <= core.StageHead && f.Attempt.Addr != ""
 }
 
-func (h *History) waitsForDownNode(f *Facts) bool {
-	return f.Outcome.Stage == core.StageConnect && f.couldNotConnect() && h.mayWait(f)
+// passesDownNode reports whether the request goes on from a node that is down without using a try. It may do so while it
+// can wait for an outage to end, or has yet to find out that its pool has no node left, which leads it to the fallback pool.
+func (h *History) passesDownNode(f *Facts) bool {
+	if f.Outcome.Stage != core.StageConnect || !f.couldNotConnect() {
+		return false
+	}
+	set := &f.Pool.Settings
+	mayFallBack := set.Fallback != "" && set.MaxTries > 1 && !f.Excused
+	hasUntriedNode := int(h.attempts) <= len(f.Pool.Nodes) && h.attempts < math.MaxUint8
+	return h.mayWait(f) || (mayFallBack && hasUntriedNode)
 }
 
 // WaitsForLoadingNode reports whether a response is dropped, because its node is probably loading a model. A node counts

@@ -21,8 +21,9 @@ const (
 
 // These are reasons for a retry.
 const (
-	NodeDown        Reason = firstForRetry + iota // the connect has failed, and the request may wait for a node
+	NodeDown        Reason = firstForRetry + iota // the connect has failed, and the request may wait for a node or go to a fallback pool
 	OwnNodeSilent                                 // the node of the request's session or room is silent, perhaps only briefly
+	OwnNodeRefuses                                // the node of the request's session refuses connections, perhaps only for a restart
 	NodeLoading                                   // an unhealthy node has responded with 503, and the request may wait for it
 	NotConnected                                  // the connect or the TLS handshake has failed
 	Unacknowledged                                // the node's host has not acknowledged the request

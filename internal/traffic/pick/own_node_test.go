@@ -7,6 +7,7 @@ import (
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/traffic/pick"
+	"roost/internal/traffic/pick/retry"
 )
 
 func TestRequestWaitsForTheSilentNodeOfItsSession(t *testing.T) {
@@ -38,21 +39,70 @@ func TestRequestWaitsForTheSilentNodeOfItsSession(t *testing.T) {
 	}
 }
 
-func TestSessionThatAvoidedARefusingNodeStaysOnItsNewOne(t *testing.T) {
+// refuse ends an attempt as if its node had rejected the connection, and expects a retry.
+func refuse(t *testing.T, p *core.PoolView, a *core.Attempt, r *pick.Request, fault core.Fault) {
+	t.Helper()
+	r.PeerDialFailed = fault == core.FaultRelay
+	if step := pick.Finish(p, a, &core.Outcome{Stage: core.StageConnect, Fault: fault}, replays[post], r, now); step != core.StepRetry {
+		t.Fatalf("%v: Finish() = %v, want a retry", fault, step)
+	}
+}
+
+// The control plane stays out of this test, as it does for a node that may sleep.
+func TestRequestLeavesTheNodeOfItsSessionAfterRefusalsForTheWholeGrace(t *testing.T) {
+	const own = 2
+	for _, fault := range []core.Fault{core.FaultRefused, core.FaultTLS, core.FaultRelay} {
+		p, _ := sessionPool(t, core.NewKeysAuto, equal(4)...)
+		k := hashed(p, key("user"))
+		pick.Bind(p, k.Hash, own, now)
+		r := &pick.Request{}
+		for waited := time.Duration(0); waited < core.RefusalGrace; waited += retry.RestTime {
+			a := begin(t, p, k, r, own, core.WhyRemembered)
+			refuse(t, p, &a, r, fault)
+			r.NotePause(retry.RestTime - 1)
+			refused(t, p, k, r, core.OwnerUndecided)
+			r.NotePause(retry.RestTime)
+		}
+		a := begin(t, p, k, r, own, core.WhyRemembered)
+		refuse(t, p, &a, r, fault)
+		a, obstacle := pick.Begin(p, k, r, 1, now)
+		if obstacle != core.NoObstacle || a.Node == own {
+			t.Fatalf("%v: Begin() = node %d, obstacle %v; want another node than %d", fault, a.Node, obstacle, own)
+		}
+		pick.Accepted(p, &a, r, now)
+		if got := visit(t, p, k, 0, now); got != a.Node {
+			t.Errorf("%v: the session went from node %d to %d and then to %d, want one move", fault, own, a.Node, got)
+		}
+	}
+}
+
+func TestRefusedRequestLeavesAtOnceWhenItsNodeHasLostItsSessions(t *testing.T) {
 	const own = 2
 	p, _ := sessionPool(t, core.NewKeysAuto, equal(4)...)
-	k := hashed(p, key("user"))
+	k := cookieOf(p, own, 1)
 	r := &pick.Request{}
-	live := p.Nodes[own].Live
-	pick.Bind(p, k.Hash, own, now)
-	live.BackoffUntil.Store(now + 1)
-	live.DialError.Store(&core.DialError{Rejected: true})
-	a, _ := pick.Begin(p, k, r, 1, now)
-	live.DialError.Store(nil) // the control plane has taken it
-	pick.Accepted(p, &a, r, now)
-	live.BackoffUntil.Store(0)
-	if got := visit(t, p, k, 0, now); got == own || got != a.Node {
-		t.Errorf("the session went from node %d to %d and then to %d, want one move", own, a.Node, got)
+	a := begin(t, p, k, r, own, core.WhyCookie)
+	refuse(t, p, &a, r, core.FaultRefused)
+	kill(p, own)
+	p.Seal()
+	if a, obstacle := pick.Begin(p, k, r, 1, now); obstacle != core.NoObstacle || a.Node == own {
+		t.Errorf("Begin() = node %d, obstacle %v; want another node than %d", a.Node, obstacle, own)
+	}
+}
+
+// The first node that returns from a restart of the whole pool would otherwise get every waiting request.
+func TestRefusalsDoNotCountWhileNoNodeIsInService(t *testing.T) {
+	const own, other = 0, 1
+	p, _ := sessionPool(t, core.NewKeysAuto, equal(2)...)
+	p.Nodes[own].InGrace = true
+	kill(p, own, other)
+	p.Seal()
+	k := cookieOf(p, own, 1)
+	r := &pick.Request{}
+	for range 2 * core.RefusalGrace / retry.RestTime {
+		a := begin(t, p, k, r, own, core.WhyCookie)
+		refuse(t, p, &a, r, core.FaultRefused)
+		r.NotePause(retry.RestTime)
 	}
 }
 
@@ -89,19 +139,6 @@ func TestOnlySilenceLetsARequestReturnToTheNodeOfANewSession(t *testing.T) {
 	}
 }
 
-func TestRequestDoesNotWaitIfTheNodeOfItsSessionRefusedTheRelay(t *testing.T) {
-	const own = 2
-	p, _ := sessionPool(t, core.NewKeysAuto, equal(4)...)
-	k := cookieOf(p, own, 1)
-	r := &pick.Request{}
-	a := begin(t, p, k, r, own, core.WhyCookie)
-	r.PeerDialFailed = true
-	pick.Finish(p, &a, &core.Outcome{Stage: core.StageConnect, Fault: core.FaultRelay}, replays[get], r, now)
-	if a, obstacle := pick.Begin(p, k, r, 1, now); obstacle != core.NoObstacle || a.Node == own {
-		t.Errorf("Begin() = node %d, obstacle %v; want another node than %d", a.Node, obstacle, own)
-	}
-}
-
 // With probe: none or a long interval, nothing else would show that the node stays silent.
 func TestSentRequestDialsAnewIfNoOtherTestsItsSilentNode(t *testing.T) {
 	const own, other = 0, 1
@@ -126,42 +163,5 @@ func TestSentRequestDialsAnewIfNoOtherTestsItsSilentNode(t *testing.T) {
 	out(p, other)
 	if pick.HasAlternative(p, &a, k, true, replays[get], r, 1, later) {
 		t.Error("HasAlternative() = true although no node could take the session")
-	}
-}
-
-func TestSessionWaitsForItsOwnNodeInAnOutage(t *testing.T) {
-	const own, other = 0, 1
-	for name, c := range map[string]struct {
-		waited time.Duration
-		queued int64
-		waits  bool
-	}{
-		"not before its first wait":   {0, 1, false},
-		"once it has waited":          {3 * time.Second, 9, true},
-		"not at the end of its time":  {4 * time.Second, 1, false},
-		"not while the queue is full": {time.Second, 10, false},
-	} {
-		t.Run(name, func(t *testing.T) {
-			p, _ := sessionPool(t, core.NewKeysAuto, equal(2)...)
-			p.RecentlyUp = true
-			p.Settings.QueueLen = 10
-			p.Settings.QueueTimeout = 5 * time.Second
-			p.Settings.MaxTries = 3
-			kill(p, own, other)
-			p.Seal()
-			k := cookieOf(p, own, 1)
-			r := &pick.Request{}
-			a := begin(t, p, k, r, own, core.WhyLastResort)
-			pick.Finish(p, &a, &core.Outcome{Stage: core.StageConnect, Fault: core.FaultRefused}, replays[post], r, now)
-			if c.waited > 0 {
-				r.QueuedAt = now - mono.Time(c.waited)
-			}
-			p.Live.Waiting.Store(c.queued)
-			if c.waits {
-				refused(t, p, k, r, core.PoolEmpty)
-			} else {
-				begin(t, p, k, r, other, core.WhyLastResort)
-			}
-		})
 	}
 }

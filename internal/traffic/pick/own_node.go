@@ -1,8 +1,11 @@
 package pick
 
 import (
+	"time"
+
 	"roost/internal/core"
 	"roost/internal/core/mono"
+	"roost/internal/traffic/pick/retry"
 )
 
 // A request never takes its session or its room from a silent node. It waits until the node responds, or until the control plane has
@@ -11,22 +14,31 @@ import (
 //   - An attempt that is under way goes on, because the kernel keeps retransmitting. But waiting gives the control plane
 //     no further evidence, so a request that has been sent dials anew if no other request has failed at the node for a second.
 //   - After a failed attempt, the request waits for the end of the node's backoff, and tries again.
+//
+// A session also waits for a node that refuses connections, because the node may be restarting. Its request tries again after
+// each retry.RestTime. The control plane ends that wait for all sessions after core.RefusalGrace. The request also counts that time
+// itself, because the control plane does not judge a node that may sleep, and a check may pass at another port.
+
+// maxRefusals is the number of refused attempts after which the next one comes at least core.RefusalGrace after the first.
+const maxRefusals = uint8(core.RefusalGrace / retry.RestTime)
 
 // ownNode is the relation of a request to the node that has its session.
 type ownNode uint8
 
 const (
 	elsewhere    ownNode = iota // the request has made no attempt, or its last attempt went to another node
-	hasNoNode                   // the session had no node when the last attempt began
 	atOwnNode                   // the last attempt went to the session's node
 	foundSilent                 // the session's node was silent; the request must wait at least once, since a relay has no backoff
 	awaitsSilent                // the request has waited since it found the node silent
+	refused                     // the session's node has refused the last attempt, and the request rests
 	awaitsIssuer                // see session_issued.go
 )
 
 // chooseOwnNode chooses the node that has the session, or makes the request wait for it.
 func (s *search) chooseOwnNode(ref core.NodeRef, why core.Why) choice {
-	if own := s.request.own; own == foundSilent || (own == awaitsSilent && s.node(ref).InBackoff(s.now)) {
+	own := s.request.own
+	awaitsBackoff := own == awaitsSilent && s.node(ref).InBackoff(s.now)
+	if own == foundSilent || own == refused || awaitsBackoff {
 		return noNode(core.OwnerUndecided)
 	}
 	c := s.chooseOrWait(ref, why)
@@ -34,15 +46,19 @@ func (s *search) chooseOwnNode(ref core.NodeRef, why core.Why) choice {
 	return c
 }
 
-// hasJustRefused reports whether a node is in backoff after a refused connection, or another definite failure to
-// connect, that the control plane has yet to see.
-func (s *search) hasJustRefused(ref core.NodeRef) bool {
-	n := s.node(ref)
-	if !n.InBackoff(s.now) {
-		return false
+// noteRefusal makes the request rest. As in package outage, the grace runs only while a node could take over.
+func (r *Request) noteRefusal(p *core.PoolView) {
+	r.own = refused
+	if p.ActiveNodes > 0 {
+		r.refusals++
 	}
-	cause := n.Live.DialError.Load()
-	return cause != nil && cause.Rejected
+}
+
+// NotePause ends the rest of a refused request, if the given time since its last attempt is long enough.
+func (r *Request) NotePause(pause time.Duration) {
+	if r.own == refused && pause >= retry.RestTime {
+		r.own = atOwnNode
+	}
 }
 
 // keeperOf returns the node of a if another attempt of its session would take the same node and path, or else nil.
@@ -60,5 +76,5 @@ func needsEvidence(p *core.PoolView, n *core.NodeView, now mono.Time) bool {
 	return n.InGrace && n.Via == nil && !n.InBackoff(now) && p.ActiveNodes > 0
 }
 
-// AwaitsSilentNode reports whether the request waits to try the silent node of its session or room again.
-func (r *Request) AwaitsSilentNode() bool { return r.own == awaitsSilent }
+// AwaitsOwnNode reports whether the request waits to try the node of its session or room again.
+func (r *Request) AwaitsOwnNode() bool { return r.own == awaitsSilent || r.own == refused }
