@@ -94,8 +94,6 @@ type Case struct {
 	EarlySeconds float64 `json:"early_seconds,omitempty"`
 	// Keeps is the setting of that name for Roost's pools, if it is not the default.
 	Keeps string `json:"keeps,omitempty"`
-	// GuessesKeeps leaves the setting out, so that the key in a header implies sessions.
-	GuessesKeeps bool `json:"guesses_keeps,omitempty"`
 	// Smaller names the same case at a smaller size. Roost's figures may be at most maxGrowth times
 	// as large as in that case.
 	Smaller string `json:"smaller,omitempty"`

@@ -76,11 +76,12 @@ type growthConfig struct {
 	listeners, routes, pools []string // others than those that the requests use
 	listener, route, pool    []string // further settings of those that the requests use
 	keys, nodes              []string
+	keeps                    string
 }
 
 // roostOfSize configures Roost with n entries in the setting of its case.
 func roostOfSize(s setup, n int) ([]string, map[string]string, []string) {
-	c := &growthConfig{setup: s, files: map[string]string{}, keys: []string{`"header:X-Key"`}}
+	c := &growthConfig{setup: s, files: map[string]string{}, keys: []string{`"header:X-Key"`}, keeps: "sessions"}
 	for _, port := range s.nodes {
 		c.nodes = append(c.nodes, fmt.Sprintf(`"127.0.0.1:%d*1000"`, port))
 	}
@@ -88,7 +89,7 @@ func roostOfSize(s setup, n int) ([]string, map[string]string, []string) {
 
 	c.listener = append(c.listener, fmt.Sprintf(`address: "127.0.0.1:%d", limits: { connections: %d }`, s.port, s.conns()))
 	c.route = append(c.route, "match: { host: "+host+", path: /* }, pool: app, key: "+flowList(c.keys))
-	c.pool = append(c.pool, "health: { probe: none }, nodes: "+flowList(c.nodes))
+	c.pool = append(c.pool, "keeps: "+c.keeps+", health: { probe: none }, nodes: "+flowList(c.nodes))
 	conf := filepath.Join(s.dir, "roost.yaml")
 	c.files[conf] = fmt.Sprintf("loops: %d\nstate: %q\nadmin: { listen: \"off\", socket: %q }\nlisteners: %s\nroutes: %s\npools: %s\n",
 		s.c.Threads, filepath.Join(s.dir, "state"), s.adminSocket(),
@@ -160,7 +161,8 @@ func (c *growthConfig) addTenants(n int) {
 		names = append(names, fmt.Sprint("n", i))
 		c.nodes[i] = fmt.Sprintf(`"n%d=127.0.0.1:%d"`, i, port)
 	}
-	c.pool = []string{"keeps: data, shards: " + flowList(names)}
+	c.keeps = "data"
+	c.pool = []string{"shards: " + flowList(names)}
 	if n == 0 {
 		return
 	}
@@ -170,7 +172,7 @@ func (c *growthConfig) addTenants(n int) {
 	}
 	path := filepath.Join(c.dir, "tenants.csv")
 	c.files[path] = lines.String()
-	c.pool = []string{fmt.Sprintf("keeps: data, tenants: %q", path)}
+	c.pool = []string{fmt.Sprintf("tenants: %q", path)}
 }
 
 // idleNode returns a distinct loopback address for a node that gets no requests.

@@ -81,7 +81,7 @@ func roost(s setup) ([]string, map[string]string, []string) {
 
 // keeps returns the pools' setting keeps, or "" for its default. Most cases have a cache whatever the key, like the peers' hashes.
 func (s setup) keeps() string {
-	if s.c.Keeps != "" || s.c.GuessesKeeps || s.cookie {
+	if s.c.Keeps != "" || s.cookie {
 		return s.c.Keeps
 	}
 	return "cache"

@@ -25,8 +25,8 @@ func settingsCases() []Case {
 		{Name: "jwt-es256", About: "100 B keep-alive GET with the key in a verified ES256 token, 64 connections and tokens, one core", Pinned: true,
 			Threads: 1, Conns: 64, Path: pathSmall, JWT: es256, Goal: Goal{CPU, 0.3, 0.3}},
 
-		{Name: "no-keeps", About: "100 B keep-alive GET with a header as the key and no keeps, 64 connections, one core", Pinned: true,
-			Threads: 1, Conns: 64, Path: pathSmall, GuessesKeeps: true, Goal: Goal{CPU, 0.75, 0.60}},
+		{Name: "header-sessions", About: "100 B keep-alive GET with a header as the key of a session, 64 connections, one core", Pinned: true,
+			Threads: 1, Conns: 64, Path: pathSmall, Keeps: "sessions", Goal: Goal{CPU, 0.75, 0.60}},
 
 		// These have no goals. Their costs are known and accepted; see docs/benchmarks.md.
 		{Name: "rsa-handshake", About: "a full TLS 1.3 handshake (RSA-2048) per 100 B GET, 32 at once, one core", Front: TLS, RSA: true,

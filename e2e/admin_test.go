@@ -87,7 +87,7 @@ func TestReadyzFailsWhileDraining(t *testing.T) {
 func TestAccessLogHasClientNodeAndReason(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "access.log")
-	b := serve(t, "--nodes", nodeList(echoes(t, 3)...), "--access-log", file, "--key", "{path[1]}", "--on-missing-key", "reject")
+	b := serve(t, "--nodes", nodeList(echoes(t, 3)...), "--access-log", file, "--key", "{path[1]}", "--keeps", "sessions", "--on-missing-key", "reject")
 	client := newClient(t, false)
 	at := map[string]string{}
 	for i := range 30 {

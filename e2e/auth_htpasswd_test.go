@@ -24,7 +24,7 @@ listeners: { web: { address: "127.0.0.1:0" } }
 routes:
   - { match: { path: /admin/* }, auth: { users: %q }, key: user }
   - { key: client_ip }
-pools: { app: { nodes: [ %q ] } }
+pools: { app: { keeps: sessions, nodes: [ %q ] } }
 admin: { listen: ADMIN }
 `, file, newNode(t, inspect("n1"))))
 	admin := b.url("/admin/")

@@ -87,7 +87,7 @@ admin: { listen: ADMIN }
 log: { access: stdout }
 listeners: { web: { address: "127.0.0.1:0" } }
 routes: [ { auth: { users: %q }, key: user, request_headers: { X-User: "{user}", Authorization: "" } } ]
-pools: { app: { nodes: [ %q ] } }
+pools: { app: { keeps: sessions, nodes: [ %q ] } }
 `, filepath.Join(dir, "users"), node))
 	curl(t, "-u", "ann:secret", "-H", "X-User: root", b.url("/page"))
 	curl(t, "-u", "ann:wrong", b.url("/refused"))

@@ -145,6 +145,11 @@ func (m *member) write(t testing.TB) string {
 	return file
 }
 
+// setPool replaces the health check of the member's pool with settings that are separated by semicolons.
+func (m *member) setPool(settings string) {
+	m.config = strings.Replace(memberConfig, "health: { probe: /healthz }", strings.ReplaceAll(settings, "; ", "\n    "), 1)
+}
+
 // begin starts the member without waiting for it.
 func (m *member) begin(t testing.TB) {
 	t.Helper()

@@ -53,7 +53,7 @@ func TestSessionWhoseKeyCannotBeReadIsRefused(t *testing.T) {
 admin: { listen: ADMIN }
 listeners: { web: { address: "127.0.0.1:0" } }
 routes: [ { key: "json:id" } ]
-pools: { app: { nodes: %q } }
+pools: { app: { keeps: sessions, nodes: %q } }
 `, nodeList(echoes(t, 2)...)))
 	client := newClient(t, false)
 	for _, c := range []struct {

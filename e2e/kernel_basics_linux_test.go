@@ -31,7 +31,7 @@ listeners:
   tcp: { address: %q, protocol: tcp }
   own: { address: %q, service: app }
 routes: [ { match: { listener: [ web, tls, tcp ] }, key: client_ip, pool: echo } ]
-pools: { echo: { nodes: [ %s ], health: { probe: none } } }
+pools: { echo: { keeps: sessions, nodes: [ %s ], health: { probe: none } } }
 services: { app: { command: [ env, %s=app, %q, ":3000" ], port: 3000 } }
 `, porttest.Free(t), porttest.Free(t), p.cert, p.key, porttest.Free(t), own, nodeList(echoes(t, 1)...), nodeEnv, self))
 	defer b.roost(t, "stop") // the last process is not a child of the test

@@ -52,7 +52,7 @@ func TestWebPageRequiresLogin(t *testing.T) {
 	b := serveConfig(t, 1, fmt.Sprintf(`
 listeners: { web: { address: "127.0.0.1:0" } }
 routes: [ { key: "header:X-Org", pool: default } ]
-pools: { default: { nodes: [ "alpha=%s", "beta=%s" ] } }
+pools: { default: { keeps: sessions, nodes: [ "alpha=%s", "beta=%s" ] } }
 admin: { listen: "ADMIN" }
 `, nodes[0], nodes[1]))
 	origin := "http://" + b.admin

@@ -92,7 +92,7 @@ listeners:
   tls: { address: ":443", tls: { certificates: [ { cert: cert.pem, key: key.pem } ] } }
   %s
 routes: [ { match: { listener: [ web, tcp, tls ] }, key: client_ip, pool: app } ]
-pools: { app: { nodes: [ "%s:9001" ] } }
+pools: { app: { keeps: sessions, nodes: [ "%s:9001" ] } }
 %s
 `, listener, s.ip, settings))
 }

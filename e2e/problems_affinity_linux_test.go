@@ -45,27 +45,8 @@ func hideReplicas(t *testing.T) *balancer {
 	admin := porttest.Free(t)
 	node := strings.Replace(echoes(t, 1)[0], "127.0.0.1", "app.test", 1)
 	cmd := exec.Command(program(t, "unshare"), "-m", "sh", "-c", `mount --bind "$0" /etc/hosts && exec "$@"`, hosts,
-		roostBinary(t), "serve", "--admin", admin, "--listen", "127.0.0.1:0", "--nodes", nodeList(node), "--key", "client_ip")
+		roostBinary(t), "serve", "--admin", admin, "--listen", "127.0.0.1:0", "--nodes", nodeList(node), "--key", "client_ip", "--keeps", "sessions")
 	b := launchCommand(t, cmd, shortDir(t), admin)
 	b.serving(t, 1)
-	return b
-}
-
-// overloadOneHome sends many slow requests with one key to a pool that keeps sessions by default.
-func overloadOneHome(t *testing.T) *balancer {
-	b := serveConfig(t, 1, fmt.Sprintf(`
-admin: { listen: ADMIN }
-listeners: { web: { address: "127.0.0.1:0" } }
-routes: [ { key: "query:fn" } ]
-pools: { app: { nodes: %q } }
-`, nodeList(echoes(t, 3)...)))
-	client := newClient(t, false)
-	repeat(t, 10*time.Millisecond, func() {
-		var callers sync.WaitGroup
-		for range 20 {
-			callers.Go(func() { do(client, http.MethodGet, b.url("/?fn=resize&ms=1000"), nil) })
-		}
-		callers.Wait()
-	})
 	return b
 }

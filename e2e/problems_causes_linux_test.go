@@ -88,7 +88,7 @@ routes:
   - { match: { path: /ok }, key: path, pool: app }
   - { match: { path: /private }, auth: { pool: portless, path: /check }, respond: 204 }
 pools:
-  app: { nodes: [ %[4]q ] }
+  app: { keeps: sessions, nodes: [ %[4]q ] }
   # A source address that the machine lacks fails with EADDRNOTAVAIL, as exhausted ports do.
   portless: { nodes: [ %[4]q ], source: 192.0.2.1 }
 `, cert, key, failingNode(t), echoes(t, 1)[0]))

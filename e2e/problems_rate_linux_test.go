@@ -16,7 +16,7 @@ func fillRateTable(t *testing.T) *balancer {
 	b := serveWithMemory(t, "36MiB", fmt.Sprintf(`
 listeners: { web: { address: "127.0.0.1:0" } }
 routes: [ { key: "query:key", rate: [ %s ] } ]
-pools: { app: { nodes: [ %q ] } }
+pools: { app: { keeps: sessions, nodes: [ %q ] } }
 `, limits, echoes(t, 1)[0]))
 	client := newClient(t, false)
 	key := 0

@@ -2,7 +2,6 @@ package e2e
 
 import (
 	"slices"
-	"strings"
 	"testing"
 
 	"roost/internal/testkit/porttest"
@@ -32,10 +31,6 @@ func withPool(t *testing.T, settings ...string) []*member {
 		m.more = `routes: [ { key: "path[0]" } ]`
 	}
 	return ms
-}
-
-func (m *member) setPool(settings string) {
-	m.config = strings.Replace(memberConfig, "health: { probe: /healthz }", strings.ReplaceAll(settings, "; ", "\n    "), 1)
 }
 
 func startWithOtherShards(t *testing.T) *balancer {

@@ -73,7 +73,7 @@ func TestPROXYProtocolInteroperatesWithHAProxyAndNginx(t *testing.T) {
 			b := serveConfig(t, 1, fmt.Sprintf(`
 listeners: { front: { address: "127.0.0.1:0", protocol: %s, proxy_protocol: true, trusted_proxies: 127.0.0.1 } }
 routes: [ { key: client_ip, pool: p } ]
-pools: { p: { nodes: [ "n=%s" ], send_proxy: %s } }
+pools: { p: { keeps: sessions, nodes: [ "n=%s" ], send_proxy: %s } }
 admin: { listen: ADMIN }
 store: memory
 `, c.listener, behind[c.server], c.send))

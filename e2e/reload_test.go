@@ -43,7 +43,7 @@ routes:
   - { key: "query:ms", on_missing_key: balance, pool: fn }
 pools:
   fn: { nodes: [ "n1=N1", "n2=N2" ], homes: 1, limits: { idle_timeout: NUMBERs } }
-  rooms: { nodes: [ "n3=N3" ] }`,
+  rooms: { keeps: sessions, nodes: [ "n3=N3" ] }`,
 		// The pool of the WebSockets is gone, and only one node is left.
 		`listeners: { web: { address: "WEB", http2: false } }
 pools: { other: { nodes: [ "n1=N1" ], retry: { tries: 2 }, limits: { idle_timeout: NUMBERs } } }`,

@@ -33,7 +33,7 @@ routes:
   - { match: { host: a.test, path: /push/* }, rewrite: /* }
   - { match: { path: "/{page}" } }
   - {}
-pools: { app: { nodes: [ %q ] } }
+pools: { app: { keeps: sessions, nodes: [ %q ] } }
 `, a[0], a[1], admins, staff, node)
 	}
 	as := func(credentials string) string {

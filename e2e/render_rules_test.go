@@ -217,7 +217,7 @@ routes:
   - { match: { path: /sync, query: { since: false }, headers: { X-Old: false } }, respond: 204 }
   - { match: { path: "/p/{pad}" }, key: { from: "{pad}", decode: true, lower: true } }
   - { key: { from: "query:pad", lower: true } }
-pools: { pads: { nodes: [ "%s" ] } }
+pools: { pads: { keeps: sessions, nodes: [ "%s" ] } }
 `, addresses[0], strings.Join(nodes, `", "`)))
 	for _, q := range []ruleRequest{
 		{target: "/?a&%6Dode=d%65bug", want: "403"}, {target: "/?mode=debugger", want: "200"}, {target: "/?mode&mode=debug", want: "200"},

@@ -46,7 +46,7 @@ listeners:
       client_ca: "%[1]s/clients.pem"
       ticket_keys: "%[1]s/ticket.key"
 routes: [ { key: "{cert:o}/{cert:spiffe}", on_missing_key: reject } ]
-pools: { p: { nodes: [ "n1=%[2]s", "n2=%[3]s", "n3=%[4]s" ], pins: { "acme/example.org/device/7": { nodes: [ n2 ] } } } }
+pools: { p: { keeps: sessions, nodes: [ "n1=%[2]s", "n2=%[3]s", "n3=%[4]s" ], pins: { "acme/example.org/device/7": { nodes: [ n2 ] } } } }
 admin: { listen: ADMIN }
 store: memory
 `

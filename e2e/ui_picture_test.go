@@ -39,7 +39,7 @@ func takeReadmePicture(t testing.TB) {
 	for len(keys) < 1000 {
 		keys = append(keys, fmt.Sprint("tenant-", len(keys)))
 	}
-	b := serve(t, "--nodes", strings.Join(listed, ","), "--key", "query:org")
+	b := serve(t, "--nodes", strings.Join(listed, ","), "--key", "query:org", "--keeps", "cache")
 	client := newClient(t, false)
 	p := startChromium(t).newPage(t)
 	p.call("Emulation.setDeviceMetricsOverride", cdp{"width": width, "height": 900, "deviceScaleFactor": 2, "mobile": false}, nil)

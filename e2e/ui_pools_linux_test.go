@@ -119,7 +119,7 @@ routes:
   - { name: third, match: { path: /c }, pool: notes }
   - { name: fourth, pool: site }
 pools:
-  lobby: { nodes: [ %[1]q ] }
+  lobby: { keeps: sessions, nodes: [ %[1]q ] }
   room: { nodes: [ %[1]q ] }
   notes: { service: notes }
   site: { service: notes }

@@ -42,7 +42,7 @@ routes:
   - { name: shop, key: "query:org", pool: shop }
 pools:
   search: { nodes: [ %q, %q ] }
-  shop: { nodes: [ %q, %q ] }
+  shop: { keeps: sessions, nodes: [ %q, %q ] }
 services:
   notes: { command: [ sh, %q ], working_dir: %q, port: 3000 }
 `, cert.cert, cert.key, notes, nodes[0], porttest.Free(t), nodes[1], nodes[2], script, dir))

@@ -30,7 +30,7 @@ func serveCommand() *cobra.Command {
 			"rotation.\n" +
 			"The configuration is FILE, the file given with -c, or the flags. With none of them it is ./roost.yaml.",
 		Example: "  roost serve --listen :8080 --nodes a:9001,b:9002,c:9003\n" +
-			"  roost serve --nodes a:9001,b:9002 --key header:X-Org --health /healthz\n" +
+			"  roost serve --nodes a:9001,b:9002 --key header:X-Org --keeps sessions --health /healthz\n" +
 			"  roost serve --nodes a:9001,b:9002 --gossip-key gossip.key --join lb2.internal\n" +
 			"  roost serve roost.yaml",
 		Args: serveArguments,

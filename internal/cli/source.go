@@ -28,7 +28,7 @@ func (s *source) register(fs *pflag.FlagSet) {
 	fs.StringVar(&s.flags.Placement, "placement", "", "balanced, or by_name, with which balancers that list the same nodes agree without a cluster (default balanced)")
 	fs.StringVar(&s.flags.Key, "key", "", "affinity key; requests with the same key go to the same nodes: path, path[N], host, method, header:NAME, query:NAME, cookie:NAME, jwt:CLAIM, client_ip, sni, none, or a template such as '{header:X-Org}/{path[0]}' (default path)")
 	fs.StringVar(&s.flags.OnMissing, "on-missing-key", "", "how to handle a request without a key: balance, reject, client_ip or set_cookie (default balance)")
-	fs.StringVar(&s.flags.Keeps, "keeps", "", "what nodes keep for a key, which decides when it may move: cache, sessions, conversations or rooms (default: implied by the key)")
+	fs.StringVar(&s.flags.Keeps, "keeps", "", "what nodes keep for a key, which decides when it may move: cache, sessions, conversations or rooms (default: cache for a path or host, sessions for a cookie; required with other keys)")
 	fs.StringVar(&s.flags.Health, "health", "", "health check of nodes: a path such as /healthz, tcp, mqtt, or none (default tcp)")
 	fs.BoolVar(&s.flags.TCP, "tcp", false, "proxy TCP connections instead of HTTP; keys are sni, client_ip, bytes[0:8] and the like")
 	fs.StringVar(&s.flags.Protocol, "protocol", "", "protocol to nodes: auto (HTTP/1.1, gRPC by HTTP/2), http1 or h2c (default auto)")

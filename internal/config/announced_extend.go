@@ -204,7 +204,7 @@ func (c checker) Add(app announcements.Application) string {
 		return fmt.Sprintf("a balancer supports at most %d pools and %d routes", maxPools, maxRoutes)
 	}
 	if cfg.Announced[rule].KeyDecides {
-		guessForService(&pool, &cfg.Announced[rule], routes)
+		implyForService(&pool, &cfg.Announced[rule], routes)
 	}
 	pool.ServedBy = c.base.programOf(routes)
 	want := map[string][]string{}

@@ -13,7 +13,7 @@ import (
 func TestFlagsAreEquivalentToFile(t *testing.T) {
 	w := testSystem(t)
 	flags := Flags{Listen: []string{":80", "unix:/run/x.sock"}, Nodes: []string{"a:9001", "B=10.0.0.2:9001*2"}, HomesSet: true, Homes: 2, Key: "{header:X-Org}/{path[0]}",
-		OnMissing: "client_ip", Health: "/healthz", Protocol: "h2c", TLSCert: "good.pem", TLSKey: "good.key", State: "/run/state", Store: "memory", Loops: 3, Admin: "off", Socket: "/run/s.sock",
+		Keeps: "sessions", OnMissing: "client_ip", Health: "/healthz", Protocol: "h2c", TLSCert: "good.pem", TLSKey: "good.key", State: "/run/state", Store: "memory", Loops: 3, Admin: "off", Socket: "/run/s.sock",
 		Gossip: "10.0.0.1", Member: "a", Join: []string{"b", "c:1"}, GossipKey: "gossip.key", Access: "stdout", LogLevel: "debug", LogFormat: "json"}
 	w.env = nil
 	got, ds := fromFlags(flags, w)
@@ -23,7 +23,7 @@ func TestFlagsAreEquivalentToFile(t *testing.T) {
 	want := read(t, `
 listeners: { web: { address: ":80", tls: true }, web2: { address: "unix:/run/x.sock", tls: true } }
 routes: [ { name: default, key: "{header:X-Org}/{path[0]}", on_missing_key: client_ip } ]
-pools: { default: { nodes: [ "a:9001", "B=10.0.0.2:9001*2" ], homes: 2, protocol: h2c, health: { probe: /healthz } } }
+pools: { default: { nodes: [ "a:9001", "B=10.0.0.2:9001*2" ], keeps: sessions, homes: 2, protocol: h2c, health: { probe: /healthz } } }
 tls: { certificates: [ { cert: good.pem, key: good.key } ] }
 state: /run/state
 store: memory
@@ -55,7 +55,7 @@ func TestTCPFlagDefaultsToTheClientIPAsKey(t *testing.T) {
 			t.Errorf("listener with --tcp = %+v, want TCP without SNI, and one route with the key client_ip", l)
 		}
 	}
-	cfg, ds = FromFlags(Flags{Nodes: []string{"a:9001"}, TCP: true, Key: "{sni}-{bytes[0:4]}"})
+	cfg, ds = FromFlags(Flags{Nodes: []string{"a:9001"}, TCP: true, Key: "{sni}-{bytes[0:4]}", Keeps: "cache"})
 	if cfg == nil || len(ds) > 0 || !cfg.Listeners[0].NeedsSNI {
 		t.Errorf("FromFlags with {sni} in the key = %+v, %v; want a listener that reads SNI, and no diagnostics", cfg, ds)
 	}

@@ -103,7 +103,7 @@ pools:
     queue: { length: 0, timeout: 0s }
     retry: { tries: 1, body: 0, on_503: false }
     pins: { "/k/1": { homes: 4 }, /k2: { nodes: [ Big, "169.254.0.1:80" ] } }
-  two: { nodes: [ "10.0.0.9:80" ], health: { probe: none } }
+  two: { nodes: [ "10.0.0.9:80" ], keeps: sessions, health: { probe: none } }
 admin: off
 log: { level: debug, format: json, access: /var/log/roost.log }
 `,

@@ -147,7 +147,7 @@ state: state
 store: "postgres://u:hush@db/roost"
 gossip: { member: lb }
 routes: [ { key: { from: path, look_up: "http://u:hush@db/?t=hush" } } ]
-pools: { p: {} }`))
+pools: { p: { keeps: sessions } }`))
 	if cfg == nil {
 		t.Fatalf("the configuration is rejected: %v", ds)
 	}
@@ -167,7 +167,7 @@ func TestGroupsFileIsWatchedAndAffectsTheDigest(t *testing.T) {
 state: off
 admin: off
 routes: [ { key: { from: path, look_up: m.csv } }, { key: { from: host, look_up: ./m.csv } } ]
-pools: { p: {} }`))
+pools: { p: { keeps: sessions } }`))
 	}
 	was, ds := load("a,x")
 	if was == nil || !slices.Equal(was.Files[1:], []string{file}) || was.Routes[0].Keys[0].Lookup != was.Routes[1].Keys[0].Lookup {

@@ -29,7 +29,7 @@ const (
 	CodeFile          Code = "file"           // a file, such as a certificate or key, cannot be read or used
 	CodeConflict      Code = "conflict"       // two settings conflict
 	CodeLoop          Code = "loop"           // a node is one of the balancer's own listeners, and requests would return to it; a warning if there are other nodes
-	CodeKeeps         Code = "keeps"          // warning: the keys of a pool's routes imply different values of keeps
+	CodeKeeps         Code = "keeps"          // a pool lacks keeps, or a key or setting does not suit what it keeps
 	CodeOpenRoute     Code = "open_route"     // warning: a route sends the requests of any client to all nodes
 	CodeBypass        Code = "bypass"         // clients can avoid a restriction, for example with another host, or through an earlier route or a rewrite
 	CodeEmptyPool     Code = "empty_pool"     // warning: a pool has no nodes, or only drained ones

@@ -59,7 +59,7 @@ routes:
   - { match: { path: /api/* }, key: { from: "jwt:sub", secret: secret }, request_headers: { X-User: "{jwt:sub}", X-Ip: "{client_ip}" }, pool: app }
   - { match: { listener: web, path: /blog/* }, pool: blog }
   - { match: { listener: web }, pool: app }
-pools: { app: { nodes: 10.0.0.1:80 }, blog: { nodes: 10.0.0.2:80 } }`))
+pools: { app: { keeps: sessions, nodes: 10.0.0.1:80 }, blog: { nodes: 10.0.0.2:80 } }`))
 	if cfg == nil {
 		t.Fatal(diags)
 	}

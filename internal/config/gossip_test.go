@@ -10,7 +10,10 @@ import (
 	"roost/internal/core"
 )
 
-const onePool = "\npools: { fn: { nodes: [ 'a:1' ] } }\n"
+const (
+	onePool  = "\npools: { fn: { nodes: [ 'a:1' ] } }\n"
+	oneCache = "\npools: { fn: { nodes: [ 'a:1' ], keeps: cache } }\n"
+)
 
 func TestGossipIsOffUntilConfigured(t *testing.T) {
 	one := core.Secret(bytes.Repeat([]byte{1}, 32))

@@ -96,7 +96,7 @@ func TestTokensAreCheckedWithKeysOfEveryForm(t *testing.T) {
 		"verify: rsa.crt": "rsa", "verify: rsa.pub": "rsa", "verify: rsa1.pub": "rsa", "verify: ec.pub": "ec", "verify: [ ed.pub, ec.pub ]": "ed ec",
 		"secret: hmac": "hmac", "verify: all.jwks": "rsa ec ed hmac", "verify: one.jwk": "rsa ec ed hmac"[:3], "verify: ed.pub, secret: hmac": "ed hmac", "regex: .*": "rsa ec ed hmac",
 	} {
-		text := fmt.Sprintf("routes: [ { key: { from: 'jwt:org', %s } } ]\npools: { fn: { nodes: [ 'a:1' ] } }", setting)
+		text := fmt.Sprintf("routes: [ { key: { from: 'jwt:org', %s } } ]\npools: { fn: { keeps: sessions, nodes: [ 'a:1' ] } }", setting)
 		cfg, ds := parse("roost.yaml", []byte(text), systemWithKeys(t, files))
 		if cfg == nil {
 			t.Errorf("%s: the configuration is rejected: %v", setting, ds)
@@ -136,7 +136,7 @@ func TestKeysThatCannotBeTrustedAreRefused(t *testing.T) {
 		"verify: bad-ed.jwks": "Ed25519", "verify: alg.jwks": `"RS256" cannot be used with a key`, "secret: good.pem": "PEM file", "secret: short": "4 bytes", "secret: missing": "file does not exist",
 		"verify: ''": "file name is empty",
 	} {
-		text := fmt.Sprintf("routes: [ { key: { from: 'jwt:org', %s } } ]\npools: { fn: { nodes: [ 'a:1' ] } }", setting)
+		text := fmt.Sprintf("routes: [ { key: { from: 'jwt:org', %s } } ]\npools: { fn: { keeps: sessions, nodes: [ 'a:1' ] } }", setting)
 		cfg, ds := parse("roost.yaml", []byte(text), systemWithKeys(t, many))
 		if cfg != nil || len(ds) != 1 || !strings.Contains(ds[0].Message, want) || ds[0].Line != 1 {
 			t.Errorf("%s: diagnostics %+v, want one error in line 1 with %q", setting, ds, want)
@@ -199,7 +199,7 @@ func TestJWTKeysAreReadInCommonForms(t *testing.T) {
 		"a signer that keeps the LF":    {"secret", []byte(secret + "\n"), jwt.SigningMethodHS256, []byte(secret + "\n")},
 		"random bytes":                  {"secret", random, jwt.SigningMethodHS256, random},
 	} {
-		text := fmt.Sprintf("routes: [ { key: { from: 'jwt:org', %s: file } } ]\npools: { fn: { nodes: [ 'a:1' ] } }", x.setting)
+		text := fmt.Sprintf("routes: [ { key: { from: 'jwt:org', %s: file } } ]\npools: { fn: { keeps: sessions, nodes: [ 'a:1' ] } }", x.setting)
 		cfg, ds := parse("roost.yaml", []byte(text), systemWithKeys(t, map[string][]byte{"file": x.file}))
 		if cfg == nil {
 			t.Errorf("%s: the configuration is rejected: %v", name, ds)
@@ -219,7 +219,7 @@ func TestUnsupportedJWTKeysAreReported(t *testing.T) {
 	good := map[string]any{"kty": "OKP", "crv": "Ed25519", "x": b64(make([]byte, 32))}
 	set := jwks(t, good, map[string]any{"kty": "AKP", "kid": "new"}, map[string]any{"kty": "OKP", "crv": "Ed25519", "x": b64(make([]byte, 32)), "use": "sig."},
 		map[string]any{"kty": "RSA", "use": "enc"})
-	cfg, ds := parse("roost.yaml", []byte("routes: [ { key: { from: 'jwt:org', verify: file } } ]"+onePool), systemWithKeys(t, map[string][]byte{"file": set}))
+	cfg, ds := parse("roost.yaml", []byte("routes: [ { key: { from: 'jwt:org', verify: file } } ]"+oneCache), systemWithKeys(t, map[string][]byte{"file": set}))
 	if cfg == nil || len(ds) != 2 || !strings.Contains(ds[0].Message, `key 2 (new) has an unsupported type: "AKP"`) || !strings.Contains(ds[1].Message, `has an unknown use: "sig."`) {
 		t.Errorf("diagnostics %v, want two warnings: for the unsupported type AKP, and for the unknown use \"sig.\"", ds)
 	}
@@ -244,7 +244,7 @@ func TestPublicKeyIsRejectedAsHMACSecret(t *testing.T) {
 		"without a byte order mark":   utf16LE("0123456789abcdef")[2:],
 		"16 bytes; fewer than 32":     utf16LE("0123456789abcdef"),
 	} {
-		cfg, ds := parse("roost.yaml", []byte("routes: [ { key: { from: 'jwt:org', secret: file } } ]\npools: { fn: { nodes: [ 'a:1' ] } }"), systemWithKeys(t, map[string][]byte{"file": file}))
+		cfg, ds := parse("roost.yaml", []byte("routes: [ { key: { from: 'jwt:org', secret: file } } ]\npools: { fn: { keeps: sessions, nodes: [ 'a:1' ] } }"), systemWithKeys(t, map[string][]byte{"file": file}))
 		if cfg != nil || len(ds) != 1 || !strings.Contains(ds[0].Message, want) {
 			t.Errorf("diagnostics %v, want one error with %q", ds, want)
 		}
@@ -262,7 +262,7 @@ func utf16LE(text string) []byte {
 
 func TestMissingFilesAreWatched(t *testing.T) {
 	text := `listeners: { web: { tls: { certificates: [ { cert: late.pem, key: good.key } ] } } }
-pools: { fn: { nodes: [ 'a:1' ], tls: { ca: late.ca } } }
+pools: { fn: { keeps: sessions, nodes: [ 'a:1' ], tls: { ca: late.ca } } }
 log: { access: /late/log }
 `
 	cfg, ds := parse("roost.yaml", []byte(text), testSystem(t))

@@ -15,7 +15,7 @@ func TestPlacementSettingsAreRefusedWhereTheyCannotApply(t *testing.T) {
 		{"path", "remember: 1m", "write keeps: sessions or keeps: conversations"},
 		{`"cookie:id"`, "max_nodes: 3", "which by default keeps sessions"},
 		{`"cookie:id"`, "max_nodes: 3, keeps: cache", ""},
-		{`"header:X-Id"`, "spread: false", "which by default keeps sessions"},
+		{`"header:X-Id"`, "spread: false", "the pool needs keeps"},
 		{"conversation", "remember: off", "cannot be off"},
 		{"client_ip", "max_nodes: 3", ""},
 		{"path", "owner: available", "write keeps: rooms in its place"},

@@ -24,7 +24,7 @@ func parseWithUsers(t *testing.T, listener, routes string) (*core.Config, string
 		}
 	}
 	cfg, diags := Parse(filepath.Join(dir, "roost.yaml"), []byte("listeners: { web: { "+listener+" } }\nroutes: [ "+routes+` ]
-pools: { app: { nodes: [ "10.0.0.1:80" ] }, login: { nodes: [ "10.0.0.2:80" ] } }`))
+pools: { app: { keeps: cache, nodes: [ "10.0.0.1:80" ] }, login: { nodes: [ "10.0.0.2:80" ] } }`))
 	var messages []string
 	for _, d := range diags {
 		if d.Code != CodeUnusedPool {

@@ -29,7 +29,7 @@ func TestRouteForCertificatesOnAListenerWithoutThemIsAnError(t *testing.T) {
   web: { %s }
   devices: { address: ":8443", tls: { certificates: [ { cert: good.pem, key: good.key } ], client_auth: required, client_ca: other.pem } }
 routes: [ %s ]
-pools: { app: { nodes: 10.0.0.1:80 }, site: { nodes: 10.0.0.2:80 } }`, c.web, c.routes), w)
+pools: { app: { keeps: cache, nodes: 10.0.0.1:80 }, site: { nodes: 10.0.0.2:80 } }`, c.web, c.routes), w)
 		isBypass := slices.ContainsFunc(diags, func(d Diagnostic) bool { return d.Code == CodeBypass })
 		if (cfg == nil) != c.isError || isBypass != c.isError {
 			t.Errorf("routes %s with web { %s }: diagnostics %v, want a bypass: %t", c.routes, c.web, diags, c.isError)

@@ -22,22 +22,34 @@ func TestKeysThatGiveNoAffinityGetAWarning(t *testing.T) {
 	}
 }
 
-func TestSessionsWithoutAnyKeyAreRefused(t *testing.T) {
-	cfg, diags := parse("roost.yaml", []byte(fileWith("{ name: all }", "keeps: sessions")), testSystem(t))
-	if cfg != nil || !strings.Contains(fmt.Sprint(diags), "each path is a session") {
-		t.Errorf("diagnostics %v, want an error that asks for a key", diags)
+func TestSessionsAndConversationsWithoutAnyKeyAreRefused(t *testing.T) {
+	for pool, want := range map[string]string{"keeps: sessions": "each path is a session", "keeps: conversations": "write key: conversation"} {
+		cfg, diags := parse("roost.yaml", []byte(fileWith("{ name: all }", pool)), testSystem(t))
+		if cfg != nil || !strings.Contains(fmt.Sprint(diags), want) {
+			t.Errorf("%s: diagnostics %v, want an error that asks for a key", pool, diags)
+		}
+	}
+}
+
+func TestOnlyARouteThatOmitsOnMissingKeyInheritsTheCookie(t *testing.T) {
+	const main = `{ key: "cookie:lb", on_missing_key: set_cookie }`
+	for static, want := range map[string]bool{"": true, `, key: "cookie:lb", on_missing_key: set_cookie`: false, ", on_missing_key: balance": false} {
+		cfg := readTwice(t, testSystem(t), fileWith("{ match: { path: /static/* }"+static+" }, "+main, ""))
+		if cfg.Routes[0].InheritsCookie != want || cfg.Routes[1].InheritsCookie {
+			t.Errorf("%q: InheritsCookie = %t and %t, want %t and false", static, cfg.Routes[0].InheritsCookie, cfg.Routes[1].InheritsCookie, want)
+		}
 	}
 }
 
 func TestRouteWithoutAKeyBehavesLikeThePoolsOtherRoute(t *testing.T) {
-	for _, other := range []string{
-		`key: "header:X-User"`,
-		`key: [ "query:user", { from: "jwt:sub", lower: true } ]`,
-		`key: host`,
-		`key: "query:user", on_missing_key: client_ip`,
-		`key: "cookie:__Host-lb", on_missing_key: set_cookie, cookie: { max_age: 1h }`,
+	for other, pool := range map[string]string{
+		`key: "header:X-User"`: "keeps: sessions",
+		`key: [ "query:user", { from: "jwt:sub", lower: true } ]`: "keeps: sessions",
+		`key: host`: "",
+		`key: "query:user", on_missing_key: client_ip`:                                 "keeps: sessions",
+		`key: "cookie:__Host-lb", on_missing_key: set_cookie, cookie: { max_age: 1h }`: "",
 	} {
-		cfg := readTwice(t, testSystem(t), fileWith("{ match: { path: /login } }, { "+other+" }", ""))
+		cfg := readTwice(t, testSystem(t), fileWith("{ match: { path: /login } }, { "+other+" }", pool))
 		got, want := cfg.Routes[0], cfg.Routes[1]
 		if !reflect.DeepEqual(got.Keys, want.Keys) || got.OnMissing != want.OnMissing || got.Cookie != want.Cookie || got.KeepsConnections != want.KeepsConnections {
 			t.Errorf("beside %s: route = %+v, want the keys of %+v", other, got, want)
@@ -54,7 +66,7 @@ func TestKeysThatCannotWorkAreRefused(t *testing.T) {
 		`{ match: { path_regex: '^/a\s' }, key: path }`:                                              "percent-encoded",
 		`{ match: { path_regex: '^/caf\xc3\xa9' }, key: path }`:                                      "percent-encoded",
 	} {
-		if cfg, diags := parse("roost.yaml", []byte(fileWith(routes, "")), testSystem(t)); cfg != nil || !strings.Contains(fmt.Sprint(diags), want) {
+		if cfg, diags := parse("roost.yaml", []byte(fileWith(routes, "keeps: sessions")), testSystem(t)); cfg != nil || !strings.Contains(fmt.Sprint(diags), want) {
 			t.Errorf("%s: diagnostics %v, want the error %q", routes, diags, want)
 		}
 	}

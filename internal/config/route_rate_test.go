@@ -18,7 +18,7 @@ func TestSpellingsOfRates(t *testing.T) {
 		`[ 100/s, { limit: 100/s, by: key } ]`: "100/s by client, 100/s by key",
 		`off`:                                  "", `false`: "", `none`: "", `[]`: "",
 	} {
-		cfg, found := parse("roost.yaml", []byte(onePool+"routes: [ { key: \"query:org\", rate: "+text+" } ]"), testSystem(t))
+		cfg, found := parse("roost.yaml", []byte(oneCache+"routes: [ { key: \"query:org\", rate: "+text+" } ]"), testSystem(t))
 		if cfg == nil || len(found) > 0 {
 			t.Errorf("rate: %s: diagnostics %+v, want none", text, found)
 			continue

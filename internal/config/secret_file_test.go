@@ -14,7 +14,7 @@ announced: { domains: "*.example.com", token: secret }
 listeners: { web: { address: ":443", tls: true } }
 tls: { certificates: [ { cert: good.pem, key: good.key } ], ticket_keys: ticket.48 }
 routes: [ { key: { from: "jwt:sub", secret: secret } } ]
-pools: { fn: { nodes: [ "a:1" ], tls: { ca: other.pem, cert: other.pem, key: other.key } } }
+pools: { fn: { keeps: sessions, nodes: [ "a:1" ], tls: { ca: other.pem, cert: other.pem, key: other.key } } }
 `
 	w := testSystem(t)
 	for mode, warns := range map[fs.FileMode]bool{0o600: false, 0o640: false, 0o644: true, 0o602: true} {

@@ -101,7 +101,7 @@ func TestKeyFileChangeTriggersReload(t *testing.T) {
 	w := testSystem(t)
 	text := []byte(`
 routes: [ { key: [ { from: 'jwt:a', verify: [ ed.pub, both.pub ] }, { from: 'jwt:a', verify: ed.pub }, { from: 'jwt:a', secret: secret } ] } ]
-pools: { fn: { nodes: [ 'a:1' ] } }
+pools: { fn: { keeps: sessions, nodes: [ 'a:1' ] } }
 tls: { certificates: [ { cert: good.pem, key: good.key } ] }
 `)
 	cfg, ds := parse("conf.d/roost.yaml", text, w)

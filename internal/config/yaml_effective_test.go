@@ -72,7 +72,6 @@ func meaning(cfg *core.Config) *core.Config {
 	}
 	c.Pools = nil
 	for _, p := range cfg.Pools {
-		p.GuessedSessions = false
 		p.KeyWritten = false
 		nodes := p.Intent.Nodes
 		p.Intent.Nodes = nil
@@ -81,10 +80,6 @@ func meaning(cfg *core.Config) *core.Config {
 			p.Intent.Nodes = append(p.Intent.Nodes, n)
 		}
 		c.Pools = append(c.Pools, p)
-	}
-	c.Routes = withoutGuess(c.Routes)
-	for i := range c.Listeners {
-		c.Listeners[i].Routes = withoutGuess(c.Listeners[i].Routes)
 	}
 	return &c
 }
@@ -176,7 +171,7 @@ func TestFlagsHaveAnEffectiveConfiguration(t *testing.T) {
 	for _, f := range []Flags{
 		{Nodes: []string{"a:9001", "B=10.0.0.2:9001*2"}},
 		{State: off, Admin: off, Socket: "rel.sock", Access: "access.log"},
-		{Nodes: []string{"a:9001"}, Listen: []string{":80", "unix:/run/${x}.sock"}, Key: "{header:X-Org}/{path}", Health: "/${VERSION}", TLSCert: "good.pem", TLSKey: "good.key",
+		{Nodes: []string{"a:9001"}, Listen: []string{":80", "unix:/run/${x}.sock"}, Key: "{header:X-Org}/{path}", Keeps: "sessions", Health: "/${VERSION}", TLSCert: "good.pem", TLSKey: "good.key",
 			Homes: 2, Store: "./r.db"},
 		{Nodes: []string{"a:9001"}, Join: []string{"lb2", "10.0.0.3:7000"}, GossipKey: "gossip.key"},
 		{Nodes: []string{"a:9001"}, Store: "postgres://fn:a:b%40c@db/fn"},
@@ -193,7 +188,7 @@ func TestFlagsHaveAnEffectiveConfiguration(t *testing.T) {
 
 func TestTheEffectiveConfigurationShowsNoSecret(t *testing.T) {
 	w := testSystem(t)
-	cfg, ds := parse("roost.yaml", []byte("routes: [ { key: { from: 'jwt:org', secret: secret } } ]\npools: { fn: { nodes: [ 'a:1' ] } }\n"), w)
+	cfg, ds := parse("roost.yaml", []byte("routes: [ { key: { from: 'jwt:org', secret: secret } } ]\npools: { fn: { keeps: sessions, nodes: [ 'a:1' ] } }\n"), w)
 	if cfg == nil {
 		t.Fatalf("the configuration is rejected: %v", ds)
 	}
@@ -204,14 +199,4 @@ func TestTheEffectiveConfigurationShowsNoSecret(t *testing.T) {
 	if !strings.Contains(string(cfg.Effective), "secret: /etc/roost/secret # ") {
 		t.Errorf("the effective configuration lacks the secret's path with a comment:\n%s", cfg.Effective)
 	}
-}
-
-// withoutGuess returns copies of routes without the field that follows from GuessedSessions.
-func withoutGuess(routes []*core.Route) (copies []*core.Route) {
-	for _, r := range routes {
-		c := *r
-		c.LearnsOnlyNew = false
-		copies = append(copies, &c)
-	}
-	return copies
 }

@@ -13,7 +13,7 @@ import (
 
 // typedFiles maps each section of testdata/typed.txt to the file in which its cases are embedded.
 var typedFiles = map[string]string{
-	"route":    "routes: [ { %s } ]\npools: { app: { nodes: [ \"z:1\" ] } }",
+	"route":    "routes: [ { %s } ]\npools: { app: { keeps: cache, nodes: [ \"z:1\" ] } }",
 	"listener": "listeners: { web: { %s } }\npools: { app: { nodes: [ \"z:1\" ] } }",
 	"node":     "pools: { app: { nodes: [ %s ] } }",
 	"pool":     "pools: { app: { nodes: [ \"z:1\" ], %s } }",
@@ -23,7 +23,7 @@ var typedFiles = map[string]string{
 
 // typedFlag returns the flags of roost serve for one --name=value.
 func typedFlag(t *testing.T, typed string) Flags {
-	f := Flags{Nodes: []string{"z:1"}}
+	f := Flags{Nodes: []string{"z:1"}, Keeps: "cache"}
 	name, text, _ := strings.Cut(strings.TrimPrefix(typed, "--"), "=")
 	texts := map[string]*string{"key": &f.Key, "on-missing-key": &f.OnMissing, "keeps": &f.Keeps, "health": &f.Health, "protocol": &f.Protocol,
 		"state": &f.State, "store": &f.Store, "admin": &f.Admin, "admin-socket": &f.Socket, "access-log": &f.Access, "log-level": &f.LogLevel,

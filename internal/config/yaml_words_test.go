@@ -174,8 +174,8 @@ func TestAlternativeSpellingsMatchCanonicalValue(t *testing.T) {
 
 func TestSettingNamesAcceptAlternativeSpellings(t *testing.T) {
 	w := testSystem(t)
-	want := outcome(t, "pools: { fn: { nodes: [ 'a:1' ] } }\nroutes: [ { on_missing_key: reject, match: { methods: [ GET, PUT ] }, key: 'header:X-Org' } ]\n", w)
-	got := outcome(t, "Pools: { fn: { Nodes: [ 'a:1' ] } }\nroutes: [ { onMissingKey: Reject, match: { methods: 'get, Put' }, key: 'header:X-Org' } ]\n", w)
+	want := outcome(t, "pools: { fn: { nodes: [ 'a:1' ], keeps: cache } }\nroutes: [ { on_missing_key: reject, match: { methods: [ GET, PUT ] }, key: 'header:X-Org' } ]\n", w)
+	got := outcome(t, "Pools: { fn: { Nodes: [ 'a:1' ], Keeps: Cache } }\nroutes: [ { onMissingKey: Reject, match: { methods: 'get, Put' }, key: 'header:X-Org' } ]\n", w)
 	if got != want || !strings.Contains(got, "on_missing_key: reject") {
 		t.Errorf("names in other spellings give\n%s\nwant\n%s", got, want)
 	}

@@ -328,7 +328,7 @@ routes:
   - { match: { path: / }, key: none, pool: trusting }
   - { match: { path: "/all/{a}/{b}/{c}/{d}/{e}/{f}/{g}/{h...}" }, key: "{h}{a}", pool: http }
 pools:
-  http: { nodes: [ "10.0.0.1:80*0.001", "10.0.0.2:80*1000", "unix:/run/app.sock", "[2001:db8::1]:80", "localhost:80" ], health: { probe: "/healthz?full=1&a=b", host: app.internal, expect: [ 200-299, 404 ] } }
+  http: { keeps: sessions, nodes: [ "10.0.0.1:80*0.001", "10.0.0.2:80*1000", "unix:/run/app.sock", "[2001:db8::1]:80", "localhost:80" ], health: { probe: "/healthz?full=1&a=b", host: app.internal, expect: [ 200-299, 404 ] } }
   h2: { nodes: [ "10.0.0.1:80" ], protocol: h2c, health: { probe: /healthz } }
   proxy: { nodes: [ "10.0.0.1:80" ], send_proxy: v1, health: { probe: none } }
   verified: { nodes: [ "10.0.0.1:443" ], tls: { server_name: app.internal } }

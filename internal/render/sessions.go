@@ -17,7 +17,7 @@ func (n *nginx) withoutSessionCookie(w *writer, r *core.Route) *core.Route {
 	if p == nil || !keepsSessions(p) || !slices.ContainsFunc(r.Keys, isCookie) {
 		return r
 	}
-	n.broken.dropKey(n.cfg, r, "nginx cannot keep a visitor on the node that has set a cookie, but it can with key: client_ip")
+	n.broken.dropKey(n.cfg, r, "nginx cannot keep a visitor on the node that has set a cookie, but it can with key: client_ip and keeps: sessions")
 	w.note("\t\t", "route %s: its key is the client's address, because nginx cannot keep a visitor on the node that has set a cookie", r.Name)
 	byClient := *r
 	byClient.Keys = nil

@@ -25,7 +25,7 @@ func startWithFiles(t *testing.T) *filesBalancer {
 	dir := t.TempDir()
 	lb := &filesBalancer{devices: filepath.Join(dir, "devices"), users: filepath.Join(dir, "users"), cert: filepath.Join(dir, "cert"), ca: pkitest.New(t, "ca")}
 	lb.text = fmt.Sprintf(`listeners: { web: { address: '127.0.0.1:0', tls: { certificates: [ { cert: %s, key: %[1]s } ] } } }
-pools: { fn: { nodes: [] } }
+pools: { fn: { keeps: sessions, nodes: [] } }
 routes: [ { pool: fn, key: { from: "header:Device", look_up: %s }, auth: { users: %s } } ]
 `, lb.cert, lb.devices, lb.users)
 	put(t, lb.devices, []byte("d0,g\n"))

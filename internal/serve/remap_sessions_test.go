@@ -10,13 +10,13 @@ listeners: { web: { address: "127.0.0.1:0" } }
 admin: off
 cluster: one
 routes: [ { key: "header:X-User" } ]
-pools: { app: { nodes: [ "a=127.0.0.1:1", "b=127.0.0.1:2" ], health: { probe: none } } }
+pools: { app: { keeps: sessions, nodes: [ "a=127.0.0.1:1", "b=127.0.0.1:2" ], health: { probe: none } } }
 `
 
 func TestReloadThatMovesSessionsNeedsRemap(t *testing.T) {
 	balanced := strings.Replace(loneSessions, "health:", "placement: balanced, health:", 1)
 	byName := strings.Replace(loneSessions, "health:", "placement: by_name, health:", 1)
-	cache := strings.Replace(loneSessions, "health:", "keeps: cache, health:", 1)
+	cache := strings.Replace(loneSessions, "keeps: sessions", "keeps: cache", 1)
 	for _, c := range []struct {
 		name, file, old, new string
 		byName, isRefused    bool
@@ -24,7 +24,7 @@ func TestReloadThatMovesSessionsNeedsRemap(t *testing.T) {
 		{"the pool's name", loneSessions, "app:", "shop:", false, true},
 		{"a written placement", loneSessions, "health:", "placement: by_name, health:", false, true},
 		{"the placement in effect", loneSessions, "health:", "placement: balanced, health:", false, false},
-		{"rooms in place of a guess", loneSessions, "health:", "keeps: rooms, health:", false, false},
+		{"rooms in place of sessions", loneSessions, "keeps: sessions", "keeps: rooms", false, false},
 		{"the cluster of a table by name", byName, "one", "two", true, false},
 		{"the cluster of a balanced table", balanced, "one", "two", false, true},
 		{"no placement for a stored table", balanced, "placement: balanced, ", "", false, false},

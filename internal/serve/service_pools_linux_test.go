@@ -27,7 +27,7 @@ import (
 func byKey(t *testing.T, instances string) (text string) {
 	service := pages(t, "node", "-e", "require('http').createServer((q, a) => a.end(String(process.pid))).listen(3000)")
 	return fmt.Sprintf("listeners: { web: { address: \"127.0.0.1:0\", debug_header: true } }\nroutes: [ { match: { path: \"/{k}\" }, key: \"{k}\", pool: shop } ]\n"+
-		"pools: { shop: { service: shop } }\nstate: %s\nadmin: { listen: off }\n", state(t)) +
+		"pools: { shop: { keeps: sessions, service: shop } }\nstate: %s\nadmin: { listen: off }\n", state(t)) +
 		strings.Replace(service, "port: 3000", "port: 3000, instances: "+instances+", idle: { freeze: 1s, stop: 3s }", 1)
 }
 

@@ -44,7 +44,7 @@ func TestRememberedTokenIsRefusedOnceItsKeyIsReplaced(t *testing.T) {
 	old := issue(strings.Repeat("old key ", 4) + "!")
 	lb := start(t, fmt.Sprintf(`listeners: { web: { address: %q } }
 routes: [ { key: { from: "jwt:sub", token: "query:token", secret: %q }, on_missing_key: reject } ]
-pools: { fn: { nodes: [ %s ] } }
+pools: { fn: { keeps: sessions, nodes: [ %s ] } }
 `, addr, file, node), testOptions{})
 	expect("a new token", old, http.StatusOK)
 	expect("a remembered token", old, http.StatusOK)

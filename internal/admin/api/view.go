@@ -37,8 +37,6 @@ type View struct {
 	Pool    core.PoolID `json:"pool" doc:"the pool that this view describes, except in pools, problems, events and balancers; empty if there is no pool, and on the other screens"`
 	Keeps   string      `json:"keeps,omitempty" enum:"cache,sessions,conversations,rooms,data" doc:"what the nodes of the pool keep for a key"`
 
-	KeepsGuessed bool `json:"keeps_guessed,omitempty" doc:"the pool keeps sessions only because its key may name one"`
-
 	Pools []ViewPool `json:"pools" doc:"all pools, sorted by name"`
 
 	Headline     Headline       `json:"headline"`

@@ -19,6 +19,7 @@ routes:
   - { key: { from: "mqtt:username", regex: "^([^/]+)/" }, pool: fleet, port: ws }
 pools:
   fleet:
+    keeps: sessions
     nodes: [ { name: a, address: "10.0.0.1:80", ports: { ws: 8083 } } ]
 `))
 	if diags.Failed() {

@@ -52,7 +52,7 @@ listeners:
   plain: { address: "127.0.0.1:8082", trusted_proxies: 127.0.0.1, redirect: "https:8443" }
   raw: { address: "127.0.0.1:1883", protocol: tcp }
 pools:
-  cache: { nodes: [ a=@0, b=@1, c=@2 ] }
+  cache: { keeps: cache, nodes: [ a=@0, b=@1, c=@2 ] }
   sessions: { keeps: sessions, nodes: [ a=@0, b=@1, c=@2 ] }
   chats: { keeps: conversations, nodes: [ a=@0, b=@1, c=@2 ] }
   rooms: { keeps: rooms, nodes: [ a=@0, b=@1, c=@2 ] }

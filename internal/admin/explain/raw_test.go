@@ -17,7 +17,7 @@ listeners: { mqtt: { address: ":8883", protocol: tcp } }
 routes:
   - { name: eu, match: { host: "*.eu.example" }, key: sni, pool: p }
   - { name: sites, match: { host: sites.example }, key: 'bytes_until:\n', pool: p }
-pools: { p: { nodes: [ "a:1883", "b:1883" ] } }
+pools: { p: { keeps: sessions, nodes: [ "a:1883", "b:1883" ] } }
 `))
 	if cfg == nil {
 		t.Fatalf("the configuration is rejected: %v", diags)
@@ -41,7 +41,7 @@ pools: { p: { nodes: [ "a:1883", "b:1883" ] } }
 func TestClientCertificateKeyIsReportedUnavailable(t *testing.T) {
 	cfg, diags := config.Parse("test.yaml", []byte(`
 routes: [ { match: { path: /devices }, key: [ "header:X-Device", "cert:cn" ], on_missing_key: reject }, { key: path } ]
-pools: { p: { nodes: [ "a:80" ] } }
+pools: { p: { keeps: sessions, nodes: [ "a:80" ] } }
 `))
 	if cfg == nil {
 		t.Fatalf("the configuration is rejected: %v", diags)

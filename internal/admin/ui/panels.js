@@ -78,7 +78,7 @@ function showHeader() {
   spokenGist = gist;
 
   setText($("cluster"), view.cluster === "roost" ? "" : view.cluster);
-  setText($("keeps"), view.keeps ? "keeps: " + view.keeps + (view.keeps_guessed ? " (a guess)" : "") : "");
+  setText($("keeps"), view.keeps ? "keeps: " + view.keeps : "");
   setText($("scope"), view.scope);
   setText($("connection"), "live " + clock(view.time), "private");
   $("readOnly").hidden = !readOnly;
@@ -107,7 +107,7 @@ function showTotals() {
   setText($("about"), about(home?.about));
   setText($("share"), home ? sharePoints(home.share) : "–");
   setText($("shareUnit"), home ? " %" : "");
-  setText($("why"), (home ? describeShare(home) : "No repeated keys in the last ten seconds.") + describeUnmeasured(totals) + describeFirstHome(totals));
+  setText($("why"), (home ? describeShare(home) : "No repeated keys in the last ten seconds.") + describeUnmeasured(totals));
 
   setText($("rate"), number(totals.rate));
   setText($("errors"), percent(totals.errors), totals.errors ? "error" : "");
@@ -128,11 +128,6 @@ function showTotals() {
   setText($("rateSpan"), highest ? `${span}, highest ${number(highest)}` : "");
   showLine($("shareLine"), shares, xOf, history.came_home_floor, 1, share => whole(share * 100) + "\u00a0%");
   showLine($("rateLine"), rates, xOf, 0, history.rate_ceiling, whole);
-}
-
-// A key that is warm on several nodes comes home on all of them, which hides that it has spread.
-function describeFirstHome({ first_home: share }) {
-  return view.keeps_guessed && share != null ? ` ${percent(share)} went to their key's first home.` : "";
 }
 
 function describeUnmeasured(totals) {

@@ -22,9 +22,6 @@ func (m *Monitor) affinity(s *core.Snapshot, recent map[core.PoolID]problems.Poo
 	for i := range cfg.Pools {
 		conf := &cfg.Pools[i]
 		a := all[conf.ID]
-		if pool := s.Pool(conf.ID); pool != nil && conf.GuessedSessions {
-			a.Overloaded = findLoneOverload(pool, now)
-		}
 		if pool := s.Pool(conf.ID); pool != nil && conf.KeyWritten && len(addresses) > 0 {
 			a.SharedName, a.Addresses = findSharedName(pool, addresses)
 		}
@@ -33,43 +30,11 @@ func (m *Monitor) affinity(s *core.Snapshot, recent map[core.PoolID]problems.Poo
 			a.NewKeys = counts.First
 			a.KnownKeys = counts.Home + counts.Busy + counts.Gone + counts.Moved
 		}
-		if a.Overloaded != "" || a.NewKeys > 0 || a.SharedName != "" {
+		if a.NewKeys > 0 || a.SharedName != "" {
 			all[conf.ID] = a
 		}
 	}
 	return all
-}
-
-const (
-	// minOverload is the number of requests in flight from which a node without a hard limit may be overloaded.
-	minOverload = 16
-	// overloadRatio is how many times more requests an overloaded node has than the mean of the others.
-	overloadRatio = 4
-)
-
-// findLoneOverload returns the busiest node if it is overloaded while the others have room, or else "".
-func findLoneOverload(pool *core.PoolView, now mono.Time) core.NodeID {
-	var busiest core.NodeID
-	var most, all, nodes int64
-	for i := range pool.Nodes {
-		n := &pool.Nodes[i]
-		if !n.InService(now) {
-			continue
-		}
-		load := n.Live.InFlight.Load()
-		all += load
-		nodes++
-		if load > most {
-			busiest = n.ID
-			most = load
-		}
-	}
-	isBusy := most >= minOverload || pool.Live.Waiting.Load() > 0
-	othersHaveRoom := nodes > 1 && (all-most)*overloadRatio <= most*(nodes-1)
-	if !isBusy || !othersHaveRoom {
-		return ""
-	}
-	return busiest
 }
 
 // findSharedName returns the address of a node whose host name is in addresses, and its value there.

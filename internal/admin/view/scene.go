@@ -55,7 +55,6 @@ func (s *scene) view() *api.View {
 	}
 	slices.SortFunc(v.Pools, func(a, b api.ViewPool) int { return cmp.Compare(a.ID, b.ID) })
 	v.Keeps = own.Keeps
-	v.KeepsGuessed = own.KeepsGuessed
 	v.Scope, v.Balancers = balancers(&s.status.Members)
 	v.Nodes, v.Totals = s.figures(own)
 	switch {

@@ -57,7 +57,7 @@ func (s *state) title(mode string) line {
 	}
 	left = join(left, when(v.Scope != "", plain.of("  "+v.Scope)))
 	spare := func(l line) line { return joinFitting(s.width-left.width()-right.width()-2, l) }
-	left = join(left, spare(when(v.Keeps != "", dim.of("  keeps: "+v.Keeps+when(v.KeepsGuessed, " (a guess)")))))
+	left = join(left, spare(when(v.Keeps != "", dim.of("  keeps: "+v.Keeps))))
 	left = join(left, spare(when(len(v.Remarks) > 0, accent.of("  "+human.Count(len(v.Remarks), "remark")+" (!)"))))
 	right = join(spare(dim.of(v.Time.In(s.zone).Format(time.TimeOnly)+"  ")), right)
 	left = join(spare(dim.of("roost top  ")), left)

@@ -120,7 +120,7 @@ routes:
   - { name: a, match: { host: "*.example.com", path: "/a/{x}", methods: [ GET ] }, key: [ "{x}", "cookie:s" ], pool: fn }
   - { pool: web }
 pools:
-  fn: { nodes: [ a=127.0.0.1:1, b=127.0.0.1:2 ], pins: { k: { nodes: [ a ] } }, health: { probe: /up }, limits: { in_flight: 7 } }
+  fn: { nodes: [ a=127.0.0.1:1, b=127.0.0.1:2 ], keeps: sessions, new_keys: by_table, pins: { k: { nodes: [ a ] } }, health: { probe: /up }, limits: { in_flight: 7 } }
   web: { nodes: [ 127.0.0.1:3 ], keeps: rooms, homes: 1, retry: { tries: 2 } }
 `
 	if got, want := ClusterDigest(parse(t, text)).String(), "1008470a3d03"; got != want {
@@ -141,7 +141,7 @@ func TestSettingsMissingInReleasedDigestsAreStillInTheDiff(t *testing.T) {
 		return parse(t, fmt.Sprintf(`
 routes: [ { name: r, key: { from: "jwt:org", secret: %[1]q } } ]
 gossip: { listen: "127.0.0.1:7946", key: %[3]q }
-pools: { p: { nodes: [ 127.0.0.1:1 ] } }
+pools: { p: { keeps: sessions, nodes: [ 127.0.0.1:1 ] } }
 announced: [ { domains: example.com, pool: { pins: { k: { homes: %[2]s } } } } ]
 `, file, homes, gossipKey))
 	}

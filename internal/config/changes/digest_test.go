@@ -10,7 +10,7 @@ func TestDigestCoversTheSettingsInEffect(t *testing.T) {
 		{"cookie:id", "", "keeps: cache", false},
 		{"cookie:id", "", "keeps: sessions", true},
 		{"cookie:id", "", "keeps: cache, spread: off", false},
-		{"client_ip", "", "keeps: cache", false},
+		{"client_ip", "keeps: sessions", "keeps: cache", false},
 		{"conversation", "", "keeps: cache", false},
 		{"conversation", "", "keeps: conversations", true},
 		{"conversation", "", "remember: 10m", true},

@@ -40,7 +40,6 @@ func TestStatusShowsTheVersionsOfReachableBalancers(t *testing.T) {
 func TestStatusShowsPortsPhasesAndLiveCounters(t *testing.T) {
 	cfg := roomsConfig("a", withPorts("api"), func(p *core.Pool) {
 		p.Settings.Keeps = core.KeepsRooms
-		p.GuessedSessions = true
 	})
 	cfg.Listeners = []core.Listener{{Name: "web", TLS: &core.TLS{}}}
 	s := standalone(t, cfg)
@@ -50,7 +49,6 @@ func TestStatusShowsPortsPhasesAndLiveCounters(t *testing.T) {
 	p := s.poolStatus()
 	s.want("TLS", s.Status().Listeners[0].TLS, true)
 	s.want("Keeps", p.Keeps, core.KeepsRooms)
-	s.want("KeepsGuessed", p.KeepsGuessed, true)
 	s.want("retries", p.Retries, 3)
 	s.want("moved connections", p.Moves.Moved, 4)
 	s.want("ports", p.Nodes[0].Ports["api"], "a:81")

@@ -95,26 +95,6 @@ func TestIssuedKeysAreLearned(t *testing.T) {
 	}
 }
 
-func TestGuessedSessionsLearnOnlyIDsThatWereCreated(t *testing.T) {
-	for _, c := range []issue{
-		{"GET /", "302", "Location: /?job=new", "", false},
-		{"POST /", "303", "Location: /?job=new", "", false},
-		{"GET /", "200", "A: b", `<a href="/?job=new">`, false},
-		{"POST /", "200", "A: b", `{"job":"new"}`, false},
-		{"POST /", "201", "A: b", `{"job":"new"}`, true},
-		{"POST /", "202", "Location: /?job=new", "", true},
-		{"POST /", "200", "X-Job: new", "", true},
-		{"GET /", "200", "Set-Cookie: s=new", "", true},
-	} {
-		s, run := c.prepare(t)
-		s.snap.Listeners[0].Routes[1].LearnsOnlyNew = true
-		run()
-		if learned := s.nodeOf("new") != core.NoNode; learned != c.learned {
-			t.Errorf("%+v: learned = %t", c, learned)
-		}
-	}
-}
-
 func TestFurtherIDsInABodyAreLearned(t *testing.T) {
 	const id = "0f3a9c51"
 	const member = `{"job":"` + id + `"}`

@@ -163,3 +163,30 @@ func TestPoolCookieCarriesAFailoverToAnotherBalancer(t *testing.T) {
 		t.Errorf("a new session with the pool's cookie of an earlier one reached node %d, want %d", node, failed)
 	}
 }
+
+func TestPublicResponseGetsNoCookieOnlyOnARouteThatInheritsIt(t *testing.T) {
+	for fields, isPublic := range map[string]bool{
+		"Cache-Control: public, max-age=31536000":                true,
+		"cache-control: Public":                                  true,
+		"Cache-Control: max-age=600":                             true,
+		"Cache-Control: no-transform|Cache-Control: s-maxage=60": true,
+		"A: b":                                          false,
+		"Cache-Control: max-age=0":                      false,
+		"Cache-Control: no-cache":                       false,
+		"Cache-Control: max-age=60, private":            false,
+		"Cache-Control: public|Cache-Control: no-store": false,
+		`Cache-Control: community="a, public"`:          false,
+		"Cache-Control: public|Set-Cookie: cart=1":      false,
+	} {
+		for _, inherits := range []bool{false, true} {
+			s := newSite(t, core.MissingSetCookie)
+			s.route().InheritsCookie = inherits
+			s.begin("")
+			_, cookie := s.finish(strings.Split(fields, "|")...)
+			isPrivate := strings.Contains(string(s.x.appendCookie([]byte(lines(strings.Split(fields, "|")...)), 0)), "Cache-Control: private")
+			if want := !(inherits && isPublic); (cookie != "") != want || isPrivate != want {
+				t.Errorf("%s, inherited: %t: the response has the cookie %q, and is private: %t; want both: %t", fields, inherits, cookie, isPrivate, want)
+			}
+		}
+	}
+}

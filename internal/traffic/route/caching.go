@@ -1,6 +1,7 @@
 package route
 
 import (
+	"bytes"
 	"slices"
 	"strings"
 
@@ -86,6 +87,30 @@ func allowsCaching(value string) (allows bool) {
 		}
 	}
 	return allows
+}
+
+// IsPublic reports whether the field lines of a response offer it to shared caches. Its Cache-Control must have public or a
+// positive lifetime, and neither private nor no-store. A response that sets a cookie is not public.
+func IsPublic(fields []byte) (isPublic bool) {
+	for line := range bytes.Lines(fields) {
+		field, value, _ := bytes.Cut(line, []byte(":"))
+		if SameField(field, "set-cookie") {
+			return false
+		}
+		for len(value) > 0 && SameField(field, "cache-control") {
+			var directive, name []byte
+			directive, name, value = CutDirective(value)
+			switch {
+			case SameField(name, "private"), SameField(name, "no-store"):
+				return false
+			case SameField(name, "public"):
+				isPublic = true
+			case SameField(name, "max-age"), SameField(name, "s-maxage"):
+				isPublic = isPublic || bytes.ContainsAny(directive, "123456789")
+			}
+		}
+	}
+	return isPublic
 }
 
 // CutDirective cuts the first directive from a Cache-Control value (RFC 9111, 5.2). The directive

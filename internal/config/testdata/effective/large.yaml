@@ -29,6 +29,7 @@ services:
   "true": { command: [ ./run, "${TWO}", "" ], environment: { A: "${HOST}x", B: ~, "off": off, N: 1.10 }, port: 3000, idle: { freeze: 1m, stop: off } }
 pools:
   one:
+    keeps: sessions
     allow_link_local: true
     nodes: [ "169.254.0.1:80", "Big=10.0.0.2:80*2.5", "[2001:DB8::0:1]:80", "unix:/run//a.sock", "${HOST}:1", "${EMPTY:-x}:1",
       { name: n7, address: "app.internal:8080", weight: 0.001, zone: a } ]
@@ -39,7 +40,7 @@ pools:
     queue: { length: 0, timeout: 0s }
     retry: { tries: 1, body: 0, on_503: false }
     pins: { "k/1": { homes: 4 }, "12": { nodes: n7 }, "${x}": { nodes: [ Big, "169.254.0.1:80" ] } }
-  two: { nodes: &nodes [ "10.0.0.9:80" ], health: { probe: none, interval: 100ms }, tls: true, protocol: h2 }
+  two: { keeps: sessions, nodes: &nodes [ "10.0.0.9:80" ], health: { probe: none, interval: 100ms }, tls: true, protocol: h2 }
   three: { nodes: *nodes, tls: { verify: true, server_name: App.internal, ca: [ good.pem, other.pem ], cert: good.pem, key: good.key, min_version: "1.3" }, health: { probe: tcp, interval: 1h } }
   four: { nodes: [], tls: { verify: false } }
 state: state
