@@ -33,15 +33,14 @@ const (
 // Transport is an [http.RoundTripper] that sends each request to a node of its key. The host of the
 // request's URL only becomes the Host header. The node's address is in Response.Request.URL.Host.
 //
-// A request goes to the first home of its key, unless that node has far more requests in flight than
-// the others. A key with many concurrent requests is spread over several nodes. A request counts as
-// in flight until its response body has been read or closed.
+// A request goes to the first home of its key, however busy that node is, unless Spread is set.
 //
 // A node that cannot be reached is avoided for a second, and for up to 32 seconds if it keeps
-// failing. A request is tried on up to three nodes, or four if their hosts do not respond. It is
-// sent again only if the node has received nothing, or if its method is idempotent and the node
-// broke the connection or sent a 503 with Retry-After. In the latter cases, a request with a body
-// needs GetBody.
+// failing. Its keys use their next homes meanwhile, and then return. A request is tried on up to
+// three nodes, or four if their hosts do not respond.
+//
+// A request that a node has received is sent again only if its method is idempotent and the node
+// broke the connection. It goes to the same node if it has a key, and needs GetBody if it has a body.
 //
 // A Transport is safe for concurrent use. Do not change or copy it after its first request.
 type Transport struct {
@@ -51,6 +50,13 @@ type Transport struct {
 	// Key returns the key of a request. If the key is empty, the request goes to the less busy of
 	// two nodes. If Key is nil, the key is the path of the URL.
 	Key func(*http.Request) string
+	// Spread lets keys leave a busy node. Set it if any node can serve any key, as with caches.
+	//
+	// A request then skips a home that has far more requests in flight than the other nodes, and a
+	// key with many concurrent requests uses several nodes. A request is in flight until its
+	// response body has been read or closed. An idempotent request goes on to the next node after a
+	// broken connection, or a 503 with Retry-After. Requests without a key always do that.
+	Spread bool
 	// Base sends the requests to the nodes. The default uses no proxy, and allows 2 seconds for
 	// connecting. For https it verifies the host of the node's address; set ServerName in the TLS
 	// configuration of your own Base to verify another name.
@@ -111,7 +117,7 @@ func (t *Transport) RoundTrip(req *http.Request) (*http.Response, error) {
 		key = t.Key(req)
 	}
 	if key != "" {
-		x.key = &core.Key{Hash: x.view.hash(key)}
+		x.key = &core.Key{Hash: x.view.hash(key), Stays: !t.Spread}
 	}
 	return x.run()
 }

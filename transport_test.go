@@ -53,6 +53,9 @@ func echo(_ string, w http.ResponseWriter, r *http.Request) {
 	fmt.Fprintf(w, "%s %s%s %s", r.Method, r.Host, r.URL, body)
 }
 
+// spread sets Transport.Spread. Call it before the first request.
+func (p *pool) spread() { p.client.Transport.(*roost.Transport).Spread = true }
+
 // home returns the name of a path's ith home.
 func (p *pool) home(path string, i int) string { return p.router.Homes(path)[i].Name }
 
@@ -96,10 +99,36 @@ func TestRequestsGoToTheFirstHomeOfTheirKey(t *testing.T) {
 	}
 }
 
+func TestBusyKeyStaysAtItsFirstHome(t *testing.T) {
+	p := newPool(t, echo)
+	byTenant := &http.Client{Transport: &roost.Transport{Router: p.router, Key: func(*http.Request) string { return "acme" }}}
+	defer byTenant.CloseIdleConnections()
+	expect := func(client *http.Client, want string) {
+		t.Helper()
+		load := map[string]int{}
+		for range 60 {
+			resp, err := client.Get("http://app.test/hot")
+			if err != nil {
+				t.Fatal(err)
+			}
+			defer resp.Body.Close()
+			load[resp.Header.Get("Node")]++
+		}
+		if load[want] != 60 {
+			t.Errorf("open responses by node = %v, want all 60 at %s", load, want)
+		}
+	}
+	expect(p.client, p.home("/hot", 0))
+	expect(byTenant, p.home("acme", 0))
+	p.servers[p.home("acme", 0)].Close()
+	expect(byTenant, p.home("acme", 1))
+}
+
 func TestOpenResponsesBoundTheLoadOfANode(t *testing.T) {
 	p := newPool(t, echo)
-	for _, key := range []string{"/hot", ""} {
-		client := &http.Client{Transport: &roost.Transport{Router: p.router, Key: func(*http.Request) string { return key }}}
+	p.spread()
+	for key, spread := range map[string]bool{"/hot": true, "": false} {
+		client := &http.Client{Transport: &roost.Transport{Router: p.router, Key: func(*http.Request) string { return key }, Spread: spread}}
 		defer client.CloseIdleConnections()
 		var open []*http.Response
 		load := map[string]int{}
@@ -161,10 +190,43 @@ func TestOnlyIdempotentRequestsAreSentTwice(t *testing.T) {
 				}
 				echo(node, w, r)
 			})
+			p.spread()
 			node, text, err := p.do(c.method, "/k", c.body)
 			if tries.Load() != c.tries || (c.tries == 2 && (node != p.home("/k", 1) || strings.HasSuffix(text, " x") != (c.body != nil))) {
 				t.Errorf("%s, %s with %T: %d tries, response %q from node %s, error %v; want %d tries, and any retry with its body at the second home", name, c.method, c.body, tries.Load(), text, node, err, c.tries)
 			}
+		}
+	}
+}
+
+func TestKeyStaysAtAHomeThatResponds503(t *testing.T) {
+	p := newPool(t, func(_ string, w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Retry-After", "1")
+		http.Error(w, "busy", http.StatusServiceUnavailable)
+	})
+	for range 20 {
+		if node, text, err := p.do("GET", "/k", nil); node != p.home("/k", 0) || text != "busy\n" {
+			t.Fatalf("GET = %q from node %s, error %v; want \"busy\" from the first home, %s", text, node, err, p.home("/k", 0))
+		}
+	}
+}
+
+func TestKeyStaysAtAHomeThatBreaksAConnection(t *testing.T) {
+	for method, wantTries := range map[string]int32{"PUT": 2, "POST": 1} {
+		var tries atomic.Int32
+		p := newPool(t, func(node string, w http.ResponseWriter, r *http.Request) {
+			if tries.Add(1) == 1 {
+				io.Copy(io.Discard, r.Body)
+				panic(http.ErrAbortHandler)
+			}
+			echo(node, w, r)
+		})
+		node, text, err := p.do(method, "/k", strings.NewReader("x"))
+		if tries.Load() != wantTries {
+			t.Errorf("%s was sent %d times, want %d", method, tries.Load(), wantTries)
+		}
+		if wantTries == 2 && (node != p.home("/k", 0) || text != "PUT app.test/k x") {
+			t.Errorf("PUT = %q from node %s, error %v; want the echoed request from the first home, %s", text, node, err, p.home("/k", 0))
 		}
 	}
 }
@@ -174,6 +236,7 @@ func TestLast503IsReturnedIfAllNodesAreBusy(t *testing.T) {
 		w.Header().Set("Retry-After", "1")
 		http.Error(w, "busy", http.StatusServiceUnavailable)
 	})
+	p.spread()
 	if node, text, err := p.do("GET", "/k", nil); node != p.home("/k", 2) || text != "busy\n" {
 		t.Errorf("GET = %q from node %s, error %v; want \"busy\" from the last home, %s", text, node, err, p.home("/k", 2))
 	}
