@@ -1,4 +1,4 @@
-// A socket.io server and its page, for sessions_browser_test.go. Usage: node server.mjs NAME HOST:PORT
+// A socket.io server and its page, for the tests of sessions. Usage: node server.mjs NAME HOST:PORT
 import { createServer } from 'node:http'
 import { Server } from 'socket.io'
 
