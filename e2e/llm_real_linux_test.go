@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -191,7 +192,38 @@ func TestLLMExampleWithOllama(t *testing.T) {
 	s.expectJSON(t, "GET", "/api/tags", "", http.StatusOK, `"name": "small"`)
 	s.expectJSON(t, "GET", "/api/version", "", http.StatusOK, `"version"`)
 	s.expectJSON(t, "POST", "/api/chat", `{"model": "other"}`, http.StatusNotFound, `"error": "Unknown model`)
+	s.expectOllamaCommands(t)
+	s.expectOllamaManagementClosed(t)
 	s.expectStreamToOutlast(t, "new connections are refused")
+}
+
+// expectOllamaCommands runs Ollama's command line against the balancer. The model small must be loaded.
+func (s *inferenceSite) expectOllamaCommands(t *testing.T) {
+	expect := func(want string, args ...string) {
+		t.Helper()
+		cmd := inferenceCommand(t, "ollama")
+		line := slices.Concat([]string{"-i"}, cmd.Env, []string{"OLLAMA_HOST=" + s.addr, cmd.Path}, args)
+		if out, errs, code := command(t, patience, "", "env", line...); code != 0 || !strings.Contains(out+errs, want) {
+			t.Errorf("ollama %s: exit code %d, want 0 and the text %q\n%s%s", strings.Join(args, " "), code, want, out, errs)
+		}
+	}
+	expect("small:latest", "ps")
+	for _, model := range []string{"big", "small"} {
+		expect(model, "list")
+		for _, name := range []string{model, model + ":latest"} {
+			expect("architecture", "show", name)
+			expect("eval count", "run", "--verbose", name, "hi")
+		}
+	}
+}
+
+// expectOllamaManagementClosed checks that no route leads to the calls that change a server's models.
+func (s *inferenceSite) expectOllamaManagementClosed(t *testing.T) {
+	const body = `{"model": "big", "name": "big", "from": "big", "source": "big", "destination": "copy"}`
+	for _, call := range []string{"POST /api/pull", "POST /api/push", "POST /api/create", "POST /api/copy", "DELETE /api/delete", "POST /api/blobs/sha256:00"} {
+		method, path, _ := strings.Cut(call, " ")
+		s.expectJSON(t, method, path, body, http.StatusNotFound, "no_route")
+	}
 }
 
 // reusedByOllama counts the requests whose first message was cached. Ollama reports that only in

@@ -59,7 +59,7 @@ func startOllama(t testing.TB, model string) inferenceServer {
 	digest := fmt.Sprintf("sha256:%x", sha256.Sum256(weights))
 	post("/api/blobs/"+digest, weights)
 	create, _ := json.Marshal(map[string]any{
-		"model": model, "stream": false, "files": map[string]string{"tiny.gguf": digest}, "parameters": map[string]any{"num_thread": 1},
+		"model": model, "stream": false, "files": map[string]string{"tiny.gguf": digest}, "parameters": map[string]any{"num_thread": 1, "num_predict": 8},
 		"template": "{{ range .Messages }}{{ .Role }}: {{ .Content }};{{ end }}assistant: ",
 	})
 	post("/api/create", create)
