@@ -17,5 +17,6 @@ routes:
 pools:
   keycloak:
     nodes: [ "kc1=10.0.1.1:8080", "kc2=10.0.1.2:8080", "kc3=10.0.1.3:8080" ]
+    keeps: sessions
     pins: { kc1: { nodes: [ kc1 ] }, kc2: { nodes: [ kc2 ] }, kc3: { nodes: [ kc3 ] } } # give Keycloak's nodes these names
     health: { probe: /realms/master }
