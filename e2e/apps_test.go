@@ -95,6 +95,8 @@ func TestJitsiExample(t *testing.T) {
 				c.get(prefix+"/http-bind?room="+rooms[1]).seen().Node, c.get(prefix+"/conference-request/v1?room="+rooms[2]).seen().Node)
 		})
 	}
+	c.get("/conference-request/v1").expect(400)
+	c.get("/acme/conference-request/v1").expect(400)
 	for _, target := range []string{"/", "/libs/app.js", "/acme/css/all.css"} {
 		c.get(target).expect(200, "Strict-Transport-Security", "max-age=31536000")
 	}
@@ -121,6 +123,7 @@ func TestCollaboraExample(t *testing.T) {
 		t.Errorf("the access log leaks the access token: %v", line)
 	}
 	c.get("/hosting/discovery").seen()
+	c.get("/cool/document/ws").expect(400)
 	for _, target := range []string{"/browser/dist/admin/admin.html", "/cool/adminws", "/cool/getMetrics", "/cool//adminws/"} {
 		c.get(target).expect(403)
 	}

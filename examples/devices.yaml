@@ -9,6 +9,7 @@ routes:
   - name: sensors # user names are ORGANISATION/DEVICE; with TLS and client_auth, you could use "cert:o"
     match: { listener: mqtt }
     key: { from: "mqtt:username", regex: "^([^/]+)/" }
+    on_missing_key: reject # otherwise its messages would go to any server
     port: mqtt
   - name: apps
     match: { listener: web, path: "/orgs/{org}/ws" }
@@ -17,6 +18,7 @@ routes:
   - name: rpc
     match: { listener: web, path: "/rpc" }
     key: "json:params.org" # from the body, or from the first WebSocket message
+    on_missing_key: reject
     port: web
   - name: meters # their first line is a serial number
     match: { listener: meters }

@@ -10,8 +10,9 @@ routes:
     match: { path: [ /browser/dist/admin/*, "/cool/(adminws|getMetrics)/*" ] }
     allow: 10.0.0.0/8
     key: none
+  # A socket without WOPISrc is refused, because it could open the document on a second server.
   # The socket's path contains an access token. The access log hashes a capture with "token" in its name.
-  - { name: socket, match: { path: "/cool/{url_with_token}/ws" }, key: "query:WOPISrc" }
+  - { name: socket, match: { path: "/cool/{url_with_token}/ws" }, key: "query:WOPISrc", on_missing_key: reject }
   - { name: documents, match: { path: "/(browser|cool|hosting)/*" }, key: "query:WOPISrc" }
 
 pools:

@@ -19,12 +19,14 @@ routes:
     key:
       - { from: "query:room", lower: true }
       - { from: "{room}", decode: true, lower: true }
+    on_missing_key: reject # a conference request without ?room could start the meeting on another shard
     pool: shards
   - name: tenant-room
     match: { path: [ "/{tenant}/{room}", "/{tenant}/conference-request/v1" ] }
     key:
       - { from: "{tenant}/{query:room}", decode: true, lower: true }
       - { from: "{tenant}/{room}", decode: true, lower: true }
+    on_missing_key: reject
     pool: shards
   - { name: rest, key: none, pool: shards }
 

@@ -11,7 +11,9 @@ listeners:
   mqtt: { address: ":1883", protocol: tcp }
 
 routes:
-  - { key: { from: "mqtt:username", regex: "^([^/]+)/" }, pool: default } # acme/sensor belongs to acme
+  - key: { from: "mqtt:username", regex: "^([^/]+)/" } # acme/sensor belongs to acme
+    on_missing_key: reject # otherwise a client without an organisation would publish to any broker
+    pool: default
 
 pools:
   default:
