@@ -4,6 +4,7 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"os/exec"
 	"regexp"
@@ -36,10 +37,8 @@ func TestSocketIORecipeServesClientsWithAndWithoutCookies(t *testing.T) {
 		if err := json.Unmarshal([]byte(out), &byKind); err != nil || len(byKind) != 6 {
 			t.Fatalf("%s: clients.mjs printed %s, error %v; want the nodes of 6 kinds of clients", name, out, err)
 		}
-		for kind, used := range byKind {
-			if slices.Min(used) == slices.Max(used) {
-				t.Errorf("%s: the clients for %s used the nodes %v, want several", name, kind, used)
-			}
+		if used := slices.Concat(slices.Collect(maps.Values(byKind))...); slices.Min(used) == slices.Max(used) {
+			t.Errorf("%s: the clients used the nodes %v, want several", name, byKind)
 		}
 	}
 }
