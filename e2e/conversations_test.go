@@ -16,6 +16,7 @@ import (
 const rememberConfig = `
 listeners:
   web: { address: "%s" }
+routes: [ { key: path } ]
 pools:
   default:
     health: { probe: none }

@@ -329,9 +329,9 @@ routes:
   - { match: { path: "/all/{a}/{b}/{c}/{d}/{e}/{f}/{g}/{h...}" }, key: "{h}{a}", pool: http }
 pools:
   http: { keeps: sessions, nodes: [ "10.0.0.1:80*0.001", "10.0.0.2:80*1000", "unix:/run/app.sock", "[2001:db8::1]:80", "localhost:80" ], health: { probe: "/healthz?full=1&a=b", host: app.internal, expect: [ 200-299, 404 ] } }
-  h2: { nodes: [ "10.0.0.1:80" ], protocol: h2c, health: { probe: /healthz } }
-  proxy: { nodes: [ "10.0.0.1:80" ], send_proxy: v1, health: { probe: none } }
-  verified: { nodes: [ "10.0.0.1:443" ], tls: { server_name: app.internal } }
+  h2: { keeps: sessions, nodes: [ "10.0.0.1:80" ], protocol: h2c, health: { probe: /healthz } }
+  proxy: { keeps: sessions, nodes: [ "10.0.0.1:80" ], send_proxy: v1, health: { probe: none } }
+  verified: { keeps: sessions, nodes: [ "10.0.0.1:443" ], tls: { server_name: app.internal } }
   trusting: { nodes: [ "10.0.0.1:443" ], tls: { verify: false, server_name: app.internal }, limits: { idle_connections: 0 }, retry: { tries: 1 } }
 `))
 	if diags.Failed() {

@@ -63,7 +63,7 @@ func TestRulesAreRenderedOrAnError(t *testing.T) {
 		{"compress: true", "match: { methods: PUT }, pool: app, compress: false", all, "route r: compress"},
 		{"compress: true", admin + "key: none", "", ""},
 		{"", admin + users, "haproxy template", "route r: auth"},
-		{"", admin + users + `, key: user, request_headers: { X-User: "{user}" }`, "haproxy template", "route r: auth"},
+		{"", admin + users + `, request_headers: { X-User: "{user}" }`, "haproxy template", "route r: auth"},
 		{`request_headers: { X-User: "{user}" }`, admin + "key: none", all, "listener web: request_headers"},
 		{"", "match: { methods: PUT }, pool: app, " + users, all, "route r: auth"},
 		{"", "respond: 204, " + users, all, "route r: auth"},

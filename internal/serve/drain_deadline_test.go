@@ -13,6 +13,7 @@ const shortDrain = 200 * time.Millisecond
 
 const poolThatKeeps = `
 listeners: { web: { address: "127.0.0.1:0" } }
+routes: [ { key: path } ]
 pools: { app: { nodes: [ %q ], keeps: %s } }
 `
 

@@ -33,6 +33,9 @@ func (s *report) noteNewCookie(rt *core.Route) {
 func (s *report) describeCookie(rt *core.Route) {
 	a := s.a
 	a.SetCookie = route.StickyCookie(rt)
+	if rt.InheritsCookie {
+		s.note("the route only inherits the cookie, so a public response does not set it")
+	}
 	if s.found.OnlySpare {
 		a.SetCookie += sticky.SpareSuffix
 	}

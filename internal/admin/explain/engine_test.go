@@ -245,7 +245,7 @@ routes:
   - { match: { path: /old }, redirect: /new }
   - { pool: app }
 pools:
-  app: { nodes: [ a=@0, b=@1, c=@2 ] }
+  app: { keeps: sessions, nodes: [ a=@0, b=@1, c=@2 ] }
   llm: { keeps: conversations, nodes: [ g=@3 ], limits: { in_flight: 1 } }
 `)
 	expect := func(status uint16, port, method, target, body string, fields ...string) {
