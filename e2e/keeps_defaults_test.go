@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestPurgeReachesAllNodesOfACacheUnlessTheFirstRefusesIt(t *testing.T) {
+func TestPurgeReachesAllNodesOfACache(t *testing.T) {
 	t.Parallel()
 	var reached atomic.Int64
 	cache := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -35,7 +35,7 @@ pools: { caches: { nodes: %q } }
 		{"BAN", "/page", 200, 3},
 		{"GET", "/page", 200, 1},
 		{"PURGE", "/one", 200, 1},
-		{"PURGE", "/forbidden", 405, 1},
+		{"PURGE", "/forbidden", 405, 3},
 	} {
 		resp, _, err := do(client, c.method, b.url(c.path), nil)
 		if err != nil {

@@ -61,8 +61,8 @@ func (engine subject) TestRequestForAllNodesContinuesAfterFailuresAndReportsThem
 	if summary(res) != "502: 3 nodes, 2 failed" || !strings.Contains(body, "nodes_failed") || !reached.Load() {
 		t.Errorf("BAN: got %q %q, last node reached: %t; want 502 nodes_failed with 2 of 3 failed, and the last node reached", summary(res), body, reached.Load())
 	}
-	if cause := p.Wait(1).Cause; !strings.Contains(cause, "status 405") {
-		t.Errorf("recorded cause = %q, want it to contain \"status 405\"", cause)
+	if cause := p.Wait(1).Cause; cause != "node n1: "+core.FaultRefused.String() {
+		t.Errorf("recorded cause = %q, want the first failure, which is the refusal by n1", cause)
 	}
 }
 

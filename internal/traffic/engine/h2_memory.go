@@ -131,7 +131,7 @@ func (m *streamMemory) measure() (sum, most int64) {
 		st.session.memory = 0
 	}
 	for _, st := range m.streams {
-		if st.err == nil { // a broken stream is about to close
+		if st.err == nil || st.isOrphan { // any other broken stream is about to close
 			n := st.memory()
 			st.session.memory += n
 			sum = sum + n

@@ -52,6 +52,7 @@ type session struct {
 	initialWindow int64         // the peer's initial stream window
 	maxStreams    int           // the peer's limit on concurrent streams
 	streamLimit   int32         // our limit on a client's concurrent streams
+	orphans       int32         // broken streams that still count against streamLimit (http_orphan.go)
 	firstWindow   int32         // our initial stream window
 	grown         int32         // total growth of all stream windows beyond firstWindow
 	roundTrip     time.Duration // time until our settings were acknowledged; 0 if not yet
@@ -358,6 +359,7 @@ func (l *loop) endSession(s *session, why error) {
 	if s.conn.toNode {
 		s.conn.idleConns.removeSession(s)
 	}
+	s.keepPlaceForOrphans()
 	s.conn.stream = nil
 	s.conn.state = lingering
 	s.conn = nil

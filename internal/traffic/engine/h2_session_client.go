@@ -67,7 +67,7 @@ func (l *loop) onRequest(s *session, id uint32) error {
 	switch {
 	case id > s.lastTaken:
 		return l.refuseRequest(s, id)
-	case len(s.streams) >= int(s.streamLimit):
+	case len(s.streams)+int(s.orphans) >= int(s.streamLimit):
 		l.recordRefusal(s, errTooManyStreams)
 		return l.refuseRequest(s, id)
 	case err != nil:

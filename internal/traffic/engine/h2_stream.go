@@ -55,6 +55,7 @@ type stream struct {
 
 	woken    bool // in loop.wokenStreams
 	early    bool // opened before the node's SETTINGS arrived
+	isOrphan bool // broken, but its request goes on (http_orphan.go)
 	accepted bool // the peer has opened the window, so a GOAWAY will not exclude the stream
 }
 
@@ -317,9 +318,11 @@ func (l *loop) shutdownStream(st *stream) {
 }
 
 func (l *loop) breakStream(st *stream, why error) {
+	c := st.conn
+	endsRequest := !c.toNode && !l.adoptOrphan(st, why)
 	l.removeStream(st)
 	st.err = why
-	if c := st.conn; !c.toNode {
+	if endsRequest {
 		l.freeText(st)                            // the client no longer wants a response
 		if c.exchange == nil && c.tunnel == nil { // its request has not been read yet
 			l.recordRefusal(st.session, why)
@@ -360,6 +363,9 @@ func (l *loop) closeStream(c *conn) {
 		l.removeStream(st)
 	}
 	l.freeText(st)
+	if st.isOrphan {
+		st.releaseOrphan()
+	}
 	if !c.toNode {
 		l.untrackStream(st)
 	}

@@ -53,6 +53,8 @@ func (l *loop) attempt(ex *exchange, input []byte) {
 	}
 	l.suspendInput(ex, input)
 	switch {
+	case len(ex.late) > 0:
+		l.awaitLate(ex)
 	case ex.MayQueue(obstacle) && l.enqueue(ex, obstacle):
 		// tryOffer continues when a node has capacity.
 	case obstacle.Parks() && l.park(ex.ownDial(), ex.Pool, obstacle):

@@ -51,6 +51,15 @@ func TestForwardAuthAllocatesNothing(t *testing.T) {
 	}
 }
 
+func TestRequestForAllNodesAllocatesNothing(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
+	if n := enginetest.Allocations(500, enginetest.LeanForAllNodes(t, openYielding)); n > 0 {
+		t.Errorf("a request for all nodes makes %v allocations, want 0", n)
+	}
+}
+
 func BenchmarkKeepAliveRequest(b *testing.B) {
 	roundTrip := enginetest.Lean(b, openYielding, false)
 	b.ReportAllocs()

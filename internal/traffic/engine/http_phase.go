@@ -29,16 +29,17 @@ type phase uint8
 
 const (
 	// Without an attempt.
-	phaseStarting     phase = iota // reading the request head, or between two waits
-	phasePassword                  // a worker is verifying the password (http_auth.go)
-	phaseKeyInMessage              // reading the first WebSocket message (key_message.go)
-	phaseKeyInBody                 // reading the request body for its key, or to buffer it (key_body.go)
-	phaseKeyLookup                 // looking up the key's group (key_lookup.go)
-	phaseRecall                    // asking other balancers for the session (key_recall.go)
-	phaseUnknownNode               // the session's node may be in a table that has yet to arrive (key_recall.go)
-	phaseQueued                    // all nodes are full (http_queue.go)
-	phaseParked                    // the balancers have yet to agree on the owner's health, or to find a path to it (park)
-	phaseThrottled                 // in a node's backlog of new long connections (move_throttle.go)
+	phaseStarting      phase = iota // reading the request head, or between two waits
+	phasePassword                   // a worker is verifying the password (http_auth.go)
+	phaseKeyInMessage               // reading the first WebSocket message (key_message.go)
+	phaseKeyInBody                  // reading the request body for its key, or to buffer it (key_body.go)
+	phaseKeyLookup                  // looking up the key's group (key_lookup.go)
+	phaseRecall                     // asking other balancers for the session (key_recall.go)
+	phaseUnknownNode                // the session's node may be in a table that has yet to arrive (key_recall.go)
+	phaseQueued                     // all nodes are full (http_queue.go)
+	phaseParked                     // the balancers have yet to agree on the owner's health, or to find a path to it (park)
+	phaseThrottled                  // in a node's backlog of new long connections (move_throttle.go)
+	phaseLateResponses              // all nodes have had their turn, and some have yet to respond (http_late.go)
 
 	// With an attempt.
 	phaseConnecting   // connecting to the node, or calling the route's redirect callback first
@@ -86,7 +87,7 @@ func (l *loop) clientTimeout(ex *exchange) {
 		l.sendLocalReply(ex, ex.Refused(l.dequeue(ex)))
 	case phaseResolving:
 		l.dialFailed(&ex.dialing, core.FaultResolve, errConnectTimeout)
-	case phasePassword, phaseParked, phaseThrottled, phaseFlushing: // only unsent output sets the deadline
+	case phasePassword, phaseParked, phaseThrottled, phaseLateResponses, phaseFlushing: // only unsent output sets the deadline
 		l.sendTimeout(ex)
 	case phaseConnecting, phaseSharedDial, phaseRelayLimit, phaseResponseHead, phaseResponseBody:
 		l.transferTimeout(ex)

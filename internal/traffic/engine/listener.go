@@ -471,17 +471,23 @@ func (ln *listener) abortConns() int {
 		wg.Add(1)
 		if !l.post(func(l *loop) {
 			defer wg.Done()
-			l.slab.all(func(c *conn) {
-				if c.listener == ln && !c.isStream() {
-					l.forceAbort(c)
-					n.Add(1)
-				}
-			})
-			l.runStreams()
+			n.Add(l.abortConnsOf(ln))
 		}) {
 			wg.Done()
 		}
 	}
 	wg.Wait()
 	return int(n.Load())
+}
+
+// abortConnsOf is one loop's part of abortConns.
+func (l *loop) abortConnsOf(ln *listener) (n int64) {
+	l.slab.all(func(c *conn) {
+		if c.listener == ln && (!c.isStream() || c.isOrphan()) {
+			l.forceAbort(c)
+			n++
+		}
+	})
+	l.runStreams()
+	return n
 }

@@ -12,6 +12,7 @@ import (
 	"roost/internal/core/mono"
 	"roost/internal/traffic/buffer"
 	"roost/internal/traffic/engine/kernel"
+	"roost/internal/traffic/protocol/h1"
 	"roost/internal/traffic/protocol/h2"
 	"roost/internal/traffic/proxy"
 )
@@ -80,6 +81,7 @@ type loop struct {
 	// HTTP/2 state.
 	frameBuf      []byte // incoming frames
 	blocks        h2.Reader
+	lateHead      h1.Head // scratch space of readLate
 	wokenStreams  []kernel.Token
 	dirtySessions []*session // sessions that have frames to send or need a new deadline
 	freeStreams   buffer.FreeList[*stream]
@@ -384,6 +386,8 @@ func (l *loop) onReadable(c *conn, gone bool) {
 		l.readSession(c)
 	case responding:
 		l.readResponse(c)
+	case respondingLate:
+		l.readLate(c)
 	}
 	if c.state == exchanging && !c.closed {
 		l.probeClient(c)

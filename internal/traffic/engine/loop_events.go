@@ -110,11 +110,15 @@ func (l *loop) writeFailed(c *conn, errno syscall.Errno) {
 		l.tcpFailed(c.tunnel, core.StageConnect, core.FaultClientGone, errClientLeft)
 	case c.state == tunneling:
 		l.tunnelBroke(c.tunnel, c, errno)
+	case c.state == respondingLate:
+		l.endLate(c, 0, core.FaultReset)
 	case c.toNode && c.inOutbox: // no part of the request was sent
 		c.exchange.Sent = false
 		l.failAttempt(c.exchange, core.StageSend, core.FaultReset, errno)
 	case c.toNode:
 		l.stopUpload(c.exchange)
+	case c.state == exchanging && c.exchange.outlivesClient():
+		l.dropClientOutput(c)
 	case c.state == exchanging:
 		l.clientGone(c.exchange)
 	case c.exchange != nil: // while the head is being read, only the TLS layer writes
@@ -147,6 +151,8 @@ func (l *loop) timedOut(c *conn) {
 		l.connectTimeout(dialingOf(c))
 	case responding:
 		l.nodeTimeout(c.exchange)
+	case respondingLate:
+		l.checkLate(c)
 	case handshaking:
 		l.handshakeTimeout(c)
 	case multiplexing:
@@ -186,6 +192,8 @@ func (l *loop) nodeTimeout(ex *exchange) {
 		l.failAttempt(ex, core.StageBody, core.FaultTimeout, errResponseBodyTimeout)
 	case !u.sent:
 		l.awaitHead(ex) // the request body has its own timeouts
+	case l.horizon.at < ex.headDeadline && ex.TakesTurns() && ex.canReplay(false):
+		l.endSlowTurn(ex)
 	case l.horizon.at < ex.headDeadline:
 		ex.Attempt.Live.NoteOpenRequest(ex.node.created, l.now)
 		if !l.failIfSilent(ex) {

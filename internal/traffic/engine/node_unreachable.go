@@ -84,11 +84,12 @@ func (l *loop) retryElsewhere(ex *exchange) bool {
 
 // canReplay reports whether the request can be sent again. A client that has half-closed has
 // probably left, as programs do after a timeout. It still gets the current attempt's response, but
-// no node should redo the work for it. stale is true if a reused node connection turned out to be
-// closed, so that no node has started the request.
+// no node should redo the work for it, unless the request is for all nodes. stale is true if a reused
+// node connection turned out to be closed, so that no node has started the request.
 func (ex *exchange) canReplay(stale bool) bool {
 	u := &ex.upload
-	return u.replayable && (!ex.Sent || (len(u.replay) <= int(ex.Pool.Settings.ReplayBody) && (stale || !ex.client.hup)))
+	isWanted := stale || !ex.client.hup || ex.IsForAllNodes()
+	return u.replayable && (!ex.Sent || (len(u.replay) <= int(ex.Pool.Settings.ReplayBody) && isWanted))
 }
 
 // checkClient checks whether the client has half-closed before a retry. The client's event may

@@ -66,11 +66,11 @@ func TestRequestForAllNodesSkipsOnlyUnlistedNodes(t *testing.T) {
 		setState(p, core.NodeRef(i), state)
 	}
 	var got []core.NodeRef
-	for ref := pick.NextOfAll(p, 0); ref != core.NoNode; ref = pick.NextOfAll(p, ref+1) {
-		got = append(got, ref)
+	for turns := (pick.Turns{}); turns.Current(p) != core.NoNode; turns.Advance() {
+		got = append(got, turns.Current(p))
 	}
 	if want := []core.NodeRef{1, 3, 6}; !slices.Equal(got, want) {
-		t.Errorf("NextOfAll visits %v, want %v", got, want)
+		t.Errorf("Turns visits %v, want %v", got, want)
 	}
 }
 

@@ -10,8 +10,17 @@ func (x *Exchange) awaitsWholeBody() bool {
 	if x.ReqBody.Body.Done() || x.flags.buffered || x.Pool == nil {
 		return false
 	}
-	limit := int64(x.Pool.Settings.BufferBody)
+	limit := x.bufferLimit()
 	return limit > 0 && x.head.Length <= limit && !x.GRPC()
+}
+
+// bufferLimit returns the size up to which a body is buffered. A request for all nodes always waits for its body, so
+// that no node's turn depends on the client.
+func (x *Exchange) bufferLimit() int64 {
+	if x.sendToAll {
+		return int64(x.Pool.Settings.ReplayBody)
+	}
+	return int64(x.Pool.Settings.BufferBody)
 }
 
 // bufferBody decides whether a request that has its key must wait for more of its body. The wait ends once the body
@@ -21,7 +30,7 @@ func (x *Exchange) bufferBody(p *BodyPeek, err error, now mono.Time) (PeekResult
 		x.flags.buffered = true // a reload must not begin a second peek in the middle of the body
 		return Ready, LocalReply{}
 	}
-	fits := p.body.Bytes <= int64(x.Pool.Settings.BufferBody) && p.framing <= maxBodyFraming
+	fits := p.body.Bytes <= x.bufferLimit() && p.framing <= maxBodyFraming
 	switch {
 	case err != nil:
 		return Reject, framingReply(err)

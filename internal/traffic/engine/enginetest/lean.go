@@ -14,7 +14,7 @@ import (
 // record callback. Each call of ask sends a request on the same connection and reads the response.
 // If secure is set, the client uses TLS.
 func Lean(t testing.TB, open Open, secure bool) (ask func()) {
-	return leanRequests(t, leanProxy(t, open, secure, "http/1.1"), secure)
+	return leanRequests(t, leanProxy(t, open, secure, "http/1.1"), secure, "hello")
 }
 
 // LeanWithAuth is like Lean, on a route with forward auth. The node is also the service.
@@ -22,16 +22,30 @@ func LeanWithAuth(t testing.TB, open Open) (ask func()) {
 	return leanRequests(t, leanProxy(t, open, false, "http/1.1", func(s *Setup) {
 		s.Routes = []*core.Route{{Keys: []core.KeyProgram{{Ops: []core.KeyOp{{From: core.FromField, Field: "date"}}}}, OnMissing: core.MissingReject}}
 		s.Routes[0].Auth = &core.Auth{PoolID: "pool", Path: "/check", Copy: []string{"Date"}, Timeout: time.Minute}
-	}), false)
+	}), false, "hello")
 }
 
-func leanRequests(t testing.TB, addr string, secure bool) (ask func()) {
+// LeanForAllNodes is like Lean, on a route with send_to: all. The pool has the node three times, and first as unhealthy.
+func LeanForAllNodes(t testing.TB, open Open) (ask func()) {
+	return leanRequests(t, leanProxy(t, open, false, "http/1.1", func(s *Setup) {
+		s.Routes = []*core.Route{{PoolID: "pool", SendToAll: true}}
+		s.Edit = func(snapshot *core.Snapshot) {
+			addr := snapshot.Pools[0].Nodes[0].Addr
+			snapshot.Pools = Snapshot(s, addr, addr, addr).Pools
+			snapshot.Pools[0].Nodes[0].Health = core.Unhealthy
+		}
+	}), false, "Content-Length: 0\r\n\r\n")
+}
+
+// leanRequests returns a function that sends a request, and reads up to end.
+func leanRequests(t testing.TB, addr string, secure bool, end string) (ask func()) {
+	suffix := []byte(end)
 	c := leanClient(t, addr, secure, "http/1.1")
 	req := []byte("GET /r/shop/cart HTTP/1.1\r\nHost: shop.example\r\nUser-Agent: lean\r\nAccept: */*\r\n\r\n")
 	b := make([]byte, 4096)
 	return func() {
 		c.Write(req)
-		for have := 0; !bytes.HasSuffix(b[:have], []byte("hello")); {
+		for have := 0; !bytes.HasSuffix(b[:have], suffix); {
 			m, err := c.Read(b[have:])
 			if err != nil {
 				t.Fatal(err)
