@@ -3,10 +3,13 @@ package e2e
 import (
 	"context"
 	"fmt"
+	"io"
+	"net"
 	"net/http"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"syscall"
 	"testing"
 
 	"roost/internal/testkit/porttest"
@@ -107,9 +110,31 @@ func TestVarnishExamplePurgesAllCaches(t *testing.T) {
 		wantCached("after "+method, next)
 	}
 
+	syscall.Kill(-caches[0].cmd.Process.Pid, syscall.SIGSTOP)
+	next := version.Add(1)
+	impatient, err := net.Dial("tcp", b.addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	io.WriteString(impatient, "PURGE /news HTTP/1.1\r\nHost: shop.example\r\n\r\n")
+	impatient.Close()
+	awaitCached := func(addr string) {
+		t.Helper()
+		waittest.Within(t, promptly, func() string {
+			if _, got := send(http.MethodGet, addr); got != fmt.Sprint(next) {
+				return fmt.Sprintf("after a PURGE whose client left while a cache hung: the cache at %s has version %q, want %d", addr, got, next)
+			}
+			return ""
+		})
+	}
+	awaitCached(addrs[1])
+	awaitCached(addrs[2])
+	syscall.Kill(-caches[0].cmd.Process.Pid, syscall.SIGCONT)
+	awaitCached(addrs[0])
+
 	caches[1].kill()
 	addrs = []string{addrs[0], addrs[2]}
-	next := version.Add(1)
+	next = version.Add(1)
 	if resp, body := send("PURGE", b.addr); resp.StatusCode != http.StatusBadGateway || resp.Header.Get("Roost-Failed") != "1" {
 		t.Errorf("PURGE with one cache down = %s %v, want 502 with Roost-Failed: 1\n%s", resp.Status, resp.Header, body)
 	}

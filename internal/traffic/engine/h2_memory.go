@@ -65,8 +65,8 @@ func (st *stream) memory() int64 {
 	n := silentStream + c.buffered()
 	if ex := c.exchange; ex != nil {
 		n += len(ex.head) + ex.AuthMemory() + ex.upload.memory() + ex.node.buffered() + ex.compression.memory()
-		if ex.search != nil { // a held body has its own limit
-			n += ex.search.message.Size()
+		if ex.extras != nil { // a held body has its own limit
+			n += ex.extras.search.message.Size()
 		}
 	} else if c.tunnel != nil {
 		n += c.tunnel.node.buffered()

@@ -53,7 +53,7 @@ func (l *loop) attempt(ex *exchange, input []byte) {
 	}
 	l.suspendInput(ex, input)
 	switch {
-	case len(ex.late) > 0:
+	case ex.hasLateResponses():
 		l.awaitLate(ex)
 	case ex.MayQueue(obstacle) && l.enqueue(ex, obstacle):
 		// tryOffer continues when a node has capacity.

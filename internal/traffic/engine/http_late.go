@@ -27,6 +27,8 @@ type lateResponse struct {
 	deadline mono.Time
 }
 
+func (ex *exchange) hasLateResponses() bool { return ex.extras != nil && len(ex.extras.late) > 0 }
+
 // endSlowTurn goes on to the next node.
 func (l *loop) endSlowTurn(ex *exchange) {
 	node := ex.node
@@ -35,7 +37,8 @@ func (l *loop) endSlowTurn(ex *exchange) {
 	}
 	node.state = respondingLate
 	ex.node = nil
-	ex.late = append(ex.late, lateResponse{attempt: ex.SetAside(l.now), node: node, deadline: ex.headDeadline})
+	extras := ex.useExtras()
+	extras.late = append(extras.late, lateResponse{attempt: ex.SetAside(l.now), node: node, deadline: ex.headDeadline})
 	l.restartRequest(ex)
 	l.checkLate(node)
 	l.attempt(ex, l.input(ex.client))
@@ -55,7 +58,7 @@ func (l *loop) awaitLate(ex *exchange) {
 
 // lateResponse returns the entry of a connection in the state respondingLate.
 func (c *conn) lateResponse() *lateResponse {
-	all := c.exchange.late
+	all := c.exchange.extras.late
 	return &all[slices.IndexFunc(all, func(r lateResponse) bool { return r.node == c })]
 }
 
@@ -112,21 +115,21 @@ func (l *loop) endLate(node *conn, status uint16, fault core.Fault) {
 // closeLate closes the connection of a late attempt that has ended, and replies to the client after the last one.
 func (l *loop) closeLate(node *conn) {
 	ex := node.exchange
-	ex.late = slices.DeleteFunc(ex.late, func(r lateResponse) bool { return r.node == node })
+	ex.extras.late = slices.DeleteFunc(ex.extras.late, func(r lateResponse) bool { return r.node == node })
 	l.releaseLate(node)
-	if ex.phase == phaseLateResponses && len(ex.late) == 0 {
+	if ex.phase == phaseLateResponses && !ex.hasLateResponses() {
 		l.sendLocalReply(ex, ex.Refused(core.AllNodesTried))
 	}
 }
 
 // dropLate gives up the late responses of an exchange that has ended.
 func (l *loop) dropLate(ex *exchange) {
-	for i := range ex.late {
-		ex.GiveUpLate(&ex.late[i].attempt)
-		l.releaseLate(ex.late[i].node)
+	for i := range ex.extras.late {
+		ex.GiveUpLate(&ex.extras.late[i].attempt)
+		l.releaseLate(ex.extras.late[i].node)
 	}
-	clear(ex.late)
-	ex.late = ex.late[:0]
+	clear(ex.extras.late)
+	ex.extras.late = ex.extras.late[:0]
 }
 
 // releaseLate closes a late connection. A hung node can still read the request when it recovers.

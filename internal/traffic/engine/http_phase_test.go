@@ -20,6 +20,7 @@ type phaseCase struct {
 	request string         // getRequest if empty
 	prepare func(waitLoop) // sets shortTimeout for the phase, and sends any requests that come first
 	respond string         // sent by the node
+	wait    time.Duration  // passes before the phase begins
 	after   time.Duration  // shortTimeout if 0
 	reason  string
 	fault   core.Fault
@@ -83,6 +84,10 @@ func phaseCases() map[phase]phaseCase {
 			s.pool.Settings.Moves = core.MoveSettings{Rate: 1, LimitsNew: true}
 			s.pool.Pace.Rate = 1
 			s.live().NextConn.Store(s.loop.now.Add(time.Hour))
+		}},
+		phaseLateResponses: {wait: firstAckCheck + time.Second/4, status: 502, reason: "nodes_failed", fault: core.FaultTimeout, prepare: func(s waitLoop) {
+			s.view.Routes[0].SendToAll = true
+			s.pool.Settings.HeadTimeout = firstAckCheck + time.Second/4 + shortTimeout
 		}},
 		phaseConnecting: {status: 502, reason: "node_unreachable", fault: core.FaultConnect, prepare: connectTimeout},
 		phaseSharedDial: {status: 502, reason: "node_unreachable", fault: core.FaultConnect, prepare: func(s waitLoop) {
@@ -149,6 +154,7 @@ func inEachPhase(t *testing.T, f func(t *testing.T, s waitLoop, client *fakeFD, 
 			s.pool = &s.snap.Load().Pools[0]
 			c.prepare(s)
 			client := s.send(1000, cmp.Or(c.request, getRequest))
+			s.pass(c.wait)
 			if c.respond != "" {
 				s.node(0).receive([]byte(c.respond))
 				s.settle()

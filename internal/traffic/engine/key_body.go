@@ -49,7 +49,7 @@ func (l *loop) readBody(ex *exchange) {
 	client := ex.client
 	for range readBudget {
 		if in := client.input; in != nil && len(in.B) == cap(in.B) && len(in.Bytes()) >= ownBodyBytes && !l.startBlock(ex) {
-			ex.search.body.peek.Stop()
+			ex.extras.search.body.peek.Stop()
 			l.peekBody(ex, in.Bytes(), false)
 			return
 		}
@@ -75,7 +75,7 @@ func (l *loop) readBody(ex *exchange) {
 // is needed. end is true if the client has half-closed.
 func (l *loop) peekBody(ex *exchange, input []byte, end bool) bool {
 	client := ex.client
-	h := &ex.search.body
+	h := &ex.extras.search.body
 	used, result, reply := ex.PeekBody(ex.snapshot, &h.peek, input[h.scanned:], end, l.now)
 	h.scanned += used
 	if result != proxy.NeedMore {
@@ -122,8 +122,8 @@ func (l *loop) startBlock(ex *exchange) bool {
 	block.B = append(block.B, rest...)
 	ex.client.input = block
 	if !ex.KeyInBody { // such bodies may arrive slowly, and in great numbers
-		ex.search.body.filling = int64(block.Size())
-		e.heldBodies.Add(ex.search.body.filling)
+		ex.extras.search.body.filling = int64(block.Size())
+		e.heldBodies.Add(ex.extras.search.body.filling)
 	}
 	return true
 }
@@ -152,7 +152,7 @@ func (l *loop) warnBodyMemory(ex *exchange, limit int64) {
 // holdInput moves the client's input buffer to the held blocks. It cuts off and returns the bytes
 // that were not scanned: an incomplete trailer field, or the next request.
 func (l *loop) holdInput(ex *exchange) (rest []byte) {
-	h := &ex.search.body
+	h := &ex.extras.search.body
 	in := ex.client.input
 	rest = in.Bytes()[h.scanned:]
 	in.B = in.B[:len(in.B)-len(rest)]
@@ -165,11 +165,13 @@ func (l *loop) holdInput(ex *exchange) (rest []byte) {
 }
 
 // holdsBody reports whether held bytes must be sent before the client's input.
-func (ex *exchange) holdsBody() bool { return ex.search != nil && len(ex.search.body.blocks) > 0 }
+func (ex *exchange) holdsBody() bool {
+	return ex.extras != nil && len(ex.extras.search.body.blocks) > 0
+}
 
 // nextHeld returns the next held bytes, as many as should be written to the node at once.
 func (ex *exchange) nextHeld() []byte {
-	b := ex.search.body.blocks[0].Bytes()
+	b := ex.extras.search.body.blocks[0].Bytes()
 	if ex.node.isStream() {
 		return b[:min(len(b), ex.node.readSize())]
 	}
@@ -178,7 +180,7 @@ func (ex *exchange) nextHeld() []byte {
 
 // consumeHeld drops n bytes from the first block.
 func (l *loop) consumeHeld(ex *exchange, n int) {
-	h := &ex.search.body
+	h := &ex.extras.search.body
 	block := h.blocks[0]
 	block.Off += n
 	if len(block.Bytes()) == 0 {
@@ -191,7 +193,7 @@ func (l *loop) consumeHeld(ex *exchange, n int) {
 // framing was valid.
 func (l *loop) discardHeld(ex *exchange) bool {
 	defer l.freeHeld(ex)
-	for _, block := range ex.search.body.blocks {
+	for _, block := range ex.extras.search.body.blocks {
 		out, _, err := ex.ReqBody.Next(l.writeBuf[:0], block.Bytes())
 		l.keepWriteBuf(out)
 		if err != nil {
@@ -203,7 +205,7 @@ func (l *loop) discardHeld(ex *exchange) bool {
 
 func (l *loop) freeHeld(ex *exchange) {
 	if ex.holdsBody() {
-		h := &ex.search.body
+		h := &ex.extras.search.body
 		l.endFilling(h)
 		for _, block := range h.blocks {
 			l.releaseBlock(block)

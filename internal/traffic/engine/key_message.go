@@ -25,12 +25,7 @@ type keySearch struct {
 	body    heldBody
 }
 
-func (ex *exchange) ownSearch() *keySearch {
-	if ex.search == nil {
-		ex.search = new(keySearch)
-	}
-	return ex.search
-}
+func (ex *exchange) ownSearch() *keySearch { return &ex.useExtras().search }
 
 func (l *loop) awaitMessage(ex *exchange, input []byte) {
 	client := ex.client
@@ -65,7 +60,7 @@ func (l *loop) readMessage(ex *exchange) {
 func (l *loop) peekMessage(ex *exchange, end bool) bool {
 	client := ex.client
 	input := l.input(ex.client)
-	s := ex.search
+	s := &ex.extras.search
 	s.message = l.buffers.Reserve(s.message, len(input)-s.peek.Used)
 	var out []byte
 	s.message.B, out = ex.Unwrap(&s.peek, s.message.B, l.writeBuf[:0], input, end, l.now)
@@ -85,7 +80,8 @@ func (l *loop) peekMessage(ex *exchange, end bool) bool {
 }
 
 func (l *loop) freeMessage(ex *exchange) {
-	if s := ex.search; s != nil && s.message != nil {
+	if ex.extras != nil && ex.extras.search.message != nil {
+		s := &ex.extras.search
 		l.buffers.Put(s.message)
 		s.message = nil
 		ex.Request.First = ""

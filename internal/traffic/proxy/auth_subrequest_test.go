@@ -41,7 +41,7 @@ func TestSubrequestLeavesTheClientsRequestUnchanged(t *testing.T) {
 	if !x.SubrequestPassed() || *x.outgoing != own {
 		t.Errorf("after the grant, the current request is %+v, want %+v", *x.outgoing, own)
 	}
-	if need, _ := x.Next(noon); need != NeedNode {
-		t.Errorf("Next = %d, want NeedNode", need)
+	if need, _ := x.Next(noon); need != NeedBody {
+		t.Errorf("Next = %d, want NeedBody, because the request is for all nodes", need)
 	}
 }

@@ -128,7 +128,7 @@ func (x *Exchange) appendReplyFields(dst []byte, r LocalReply) []byte {
 		x.retryAfter = max(x.retryAfter, 1)
 		dst = x.appendRetryAfter(dst)
 	}
-	if x.fanOut.sent > 0 {
+	if x.hasFannedOut() {
 		dst = x.appendFanOut(dst)
 	}
 	if x.Record.Node != "" && x.listener.Settings.DebugHeader { // the last node that was tried
