@@ -95,3 +95,26 @@ func (engine subject) TestRequestForAllNodesFailsIfItsBodyCannotBeKept(t *testin
 		t.Errorf("POST to all nodes with a body over ReplayBody: got %s %q, want 413", summary(res), body)
 	}
 }
+
+func (engine subject) TestRequestForAllNodesOutlivesAClientThatLeavesDuringItsAuthentication(t *testing.T) {
+	checking := make(chan struct{})
+	left := make(chan struct{})
+	got := make(chan string, 1)
+	service := Node(t, func(http.ResponseWriter, *http.Request) {
+		close(checking)
+		<-left
+	})
+	p := engine.startWithAuth(t, sendToAll, service, Node(t, func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		got <- string(body)
+	}))
+	c, _ := p.Send(CRLF("PURGE /news HTTP/1.1", "Host: h", "Content-Length: 3") + "tag")
+	<-checking
+	c.SetLinger(0)
+	c.Close()
+	p.Engine.Housekeeping() // the loop wakes up, and finds the reset
+	close(left)
+	if r := p.Wait(1); len(got) != 1 || <-got != "tag" {
+		t.Errorf("the node has not received the request with its body; record: %+v", r)
+	}
+}
