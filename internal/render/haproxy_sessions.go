@@ -137,7 +137,14 @@ func (h *haproxy) rememberSessions(pool int) {
 		h.stickTables[id] = h.names[pool]
 		h.line("\tstick-table type binary len 20 size 200k expire %s%s", duration(max(p.Settings.Remember, keymemory.KeepIdleSessions)), h.peersOption())
 	}
-	h.line("\tstick on var(txn.roost_key),sha1%s", table) // a digest has a fixed length, and is no credential
+
+	// After a reload, the new process serves before it has the table, and so hashes some known keys. The directive "stick on"
+	// would store that guess over the entry that arrives before the response. So a known key is stored, which records
+	// a failover, and an unknown one only if it is still unknown at its response.
+	const key = "var(txn.roost_key),sha1" // a digest has a fixed length, and is no credential
+	isKnown := fmt.Sprintf("{ %s,in_table(%s) -m bool }", key, h.stickTables[id])
+	h.line("\tstick store-request %s%s if %s", key, table, isKnown) // first, because the entry may arrive between two rules
+	h.line("\tstick match %s%s", key, table)
 	for i := range r.Learns {
 		k := &r.Learns[i]
 		if name := route.CookieOf(k); k.Regexp == nil && isPlain(name, "._-") {
@@ -147,6 +154,7 @@ func (h *haproxy) rememberSessions(pool int) {
 			h.note("\t", "pool %s: the key %q is not learned from responses, so an ID that a node issues may miss that node", p.ID, k.Text)
 		}
 	}
+	h.line("\tstick store-response %s%s unless %s", key, table, isKnown) // last, because a response stores only one key
 }
 
 const peersSection = "roost_sessions"
