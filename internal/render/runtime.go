@@ -1,12 +1,14 @@
 package render
 
 import (
+	"encoding/csv"
 	"fmt"
 	"maps"
 	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // Server is a server line in HAProxy's configuration.
@@ -108,4 +110,34 @@ func parseServers(state string) (map[string]map[string]*runningServer, error) {
 			stopped: number(adminState)&forcedMaintenance != 0, checked: number(checkState)&checkEnabled != 0}
 	}
 	return all, nil
+}
+
+// ShowStats is the HAProxy runtime API command whose output RequestAges parses. It lists only servers.
+const ShowStats = "show stat -1 4 -1"
+
+// RequestAges returns the time since HAProxy last assigned a request to each address. It omits those that have had none
+// since the last reload. Health checks do not count (HAProxy's management guide, 9.1).
+func RequestAges(stats string) map[netip.AddrPort]time.Duration {
+	rows, err := csv.NewReader(strings.NewReader(stats)).ReadAll()
+	if err != nil || len(rows) == 0 {
+		return nil
+	}
+	addrColumn := slices.Index(rows[0], "addr")
+	ageColumn := slices.Index(rows[0], "lastsess")
+	if addrColumn < 0 || ageColumn < 0 {
+		return nil
+	}
+	ages := map[netip.AddrPort]time.Duration{}
+	for _, row := range rows[1:] {
+		addr, addrErr := netip.ParseAddrPort(row[addrColumn])
+		seconds, ageErr := strconv.ParseUint(row[ageColumn], 10, 32) // -1 stands for never
+		if addrErr != nil || ageErr != nil {
+			continue
+		}
+		age := time.Duration(seconds) * time.Second
+		if other, ok := ages[addr]; !ok || age < other { // several backends may have the address
+			ages[addr] = age
+		}
+	}
+	return ages
 }

@@ -2,6 +2,7 @@ package problems
 
 import (
 	"strings"
+	"time"
 
 	"roost/internal/admin/api"
 	"roost/internal/core"
@@ -39,10 +40,16 @@ func ProxiesLeft(use *core.ProxyUse) string {
 	case use == nil:
 	case len(use.Pending) > 0:
 		return strings.Join(use.Pending, " and ") + " to load the new file; see 'roost status' if that takes long"
+	case use.Sessions != nil: // their connections come and go
+		return "the sessions in HAProxy, until the node has been unused for " + human.DurationExact(fromSeconds(use.Sessions.RememberSeconds))
 	case use.Connections > 0:
 		return human.Count(use.Connections, "connection") + " of the proxy on this machine"
 	}
 	return ""
+}
+
+func fromSeconds(s float64) time.Duration {
+	return time.Duration(s * float64(time.Second)).Round(time.Millisecond)
 }
 
 // ShownState is like [State], but tells a drain that has finished from one that has not.

@@ -39,7 +39,8 @@ func forgottenHolds(s *core.Status, now time.Time) (lines []string) {
 	for i := range s.Pools {
 		for j := range s.Pools[i].Nodes {
 			n := &s.Pools[i].Nodes[j]
-			if n.Held == nil || n.Sessions > 0 || (now.Sub(n.Held.Since) < staleHoldAge && n.Held.Since.After(s.Reload.At)) {
+			hasSessions := n.Sessions > 0 || (n.Proxies != nil && n.Proxies.Sessions != nil)
+			if n.Held == nil || hasSessions || (now.Sub(n.Held.Since) < staleHoldAge && n.Held.Since.After(s.Reload.At)) {
 				continue
 			}
 			state := "drained"
@@ -182,14 +183,20 @@ func sessionsLeft(s *core.Status, now time.Time) (lines []string) {
 	for i := range s.Pools {
 		for j := range s.Pools[i].Nodes {
 			n := &s.Pools[i].Nodes[j]
-			if n.Sessions == 0 {
+			var sessions string
+			switch use := n.Proxies; {
+			case n.Sessions > 0:
+				sessions = human.Count(n.Sessions, "session")
+			case use != nil && use.Sessions != nil:
+				sessions = "the sessions in HAProxy, for at least another " + human.DurationTwoUnits(max(fromSeconds(use.Sessions.SecondsLeft), time.Second))
+			default:
 				continue
 			}
 			limit := "it has no deadline"
 			if n.Held != nil && n.Held.Deadline != nil {
 				limit = "its deadline is in " + human.DurationTwoUnits(max(n.Held.Deadline.Sub(now), 0))
 			}
-			lines = append(lines, fmt.Sprintf("the drain of node %s in pool %s waits for %s; %s", n.ID, s.Pools[i].ID, human.Count(n.Sessions, "session"), limit))
+			lines = append(lines, fmt.Sprintf("the drain of node %s in pool %s waits for %s; %s", n.ID, s.Pools[i].ID, sessions, limit))
 		}
 	}
 	return lines

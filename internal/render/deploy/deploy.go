@@ -49,12 +49,14 @@ type Files struct {
 	stop       chan struct{}
 	stopOnce   sync.Once
 	targets    atomic.Pointer[[]*target]
+	drains     atomic.Pointer[map[nodeKey]drain] // replaced by each sample
 }
 
 // New returns a Files, which writes nothing until Run is called.
 func New(o Options) *Files {
 	f := &Files{o: o, configured: make(chan struct{}, 1), stop: make(chan struct{})}
 	f.targets.Store(new([]*target))
+	f.drains.Store(new(map[nodeKey]drain))
 	return f
 }
 
@@ -63,6 +65,7 @@ func New(o Options) *Files {
 func (f *Files) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
+	running.Go(func() { f.watchDrains(ctx) })
 	for {
 		select {
 		case <-f.configured:

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/prometheus/procfs"
 
@@ -35,7 +36,10 @@ func (f *Files) Use(ctx context.Context, pool core.PoolID, node *core.NodeStatus
 		}
 	}
 	if node.AdminState != core.AdminUp.String() {
-		use.Connections = countConnections(f.addressesOf(ctx, node), targets)
+		use.Connections = len(findConnections(f.addressesOf(ctx, node), targets))
+	}
+	if core.AdminStateOf(wanted.Holds) == core.AdminDraining { // an unhealthy node is left out, so its sessions have moved
+		use.Sessions = f.sessionsAt(cfg, nodeKey{pool, node.ID}, time.Now())
 	}
 	return use
 }
@@ -92,17 +96,18 @@ func (f *Files) addressesOf(ctx context.Context, node *core.NodeStatus) map[neti
 // tcpEstablished is the number of that state in /proc/net/tcp.
 const tcpEstablished = 1
 
-// countConnections counts the established connections of the programs to some addresses. Without /proc, it finds none.
-func countConnections(to map[netip.AddrPort]bool, programs []*target) (count int) {
+// findConnections returns the inodes of the established connections of the programs to some addresses. Without /proc, it finds none.
+func findConnections(to map[netip.AddrPort]bool, programs []*target) map[uint64]bool {
 	proc, err := procfs.NewDefaultFS()
 	if err != nil {
-		return 0
+		return nil
 	}
-	//lint:ignore SA1019 Netlink is faster, but needs a parser of our own, and this runs only while someone looks at a drain.
+	//lint:ignore SA1019 Netlink is faster, but needs a parser of our own, and this runs only during a drain.
 	v4, _ := proc.NetTCP()
 	//lint:ignore SA1019 As above.
 	v6, _ := proc.NetTCP6() // fails if IPv6 is off
 	var owners *socketOwners
+	found := map[uint64]bool{}
 	for _, c := range slices.Concat(v4, v6) {
 		ip, _ := netip.AddrFromSlice(c.RemAddr)
 		if c.St != tcpEstablished || !to[netip.AddrPortFrom(ip.Unmap(), uint16(c.RemPort))] {
@@ -112,10 +117,10 @@ func countConnections(to map[netip.AddrPort]bool, programs []*target) (count int
 			owners = findOwners(proc, programs)
 		}
 		if owners.mayOwn(c.Inode, c.UID) {
-			count++
+			found[c.Inode] = true
 		}
 	}
-	return count
+	return found
 }
 
 // socketOwners tells the sockets of the programs from those of others, such as a monitor, as far as this process can see.

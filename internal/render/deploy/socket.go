@@ -6,6 +6,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net/netip"
 	"slices"
 	"strings"
 	"time"
@@ -57,6 +58,18 @@ func (p *program) sendServers(ctx context.Context, out *render.Output) error {
 		return fmt.Errorf("%s: %.500s", left[0], replies[left[0]])
 	}
 	return err
+}
+
+// requestAges returns the time since HAProxy's last request to each server. It is empty if the socket fails, which setServers reports.
+func (p *program) requestAges(ctx context.Context) map[netip.AddrPort]time.Duration {
+	conn, err := p.dial(ctx, "unix:"+p.Socket)
+	if err != nil {
+		return nil
+	}
+	defer conn.Close()
+	s := session{w: conn, r: bufio.NewReader(io.LimitReader(conn, maxReplies))}
+	s.ask("prompt")
+	return render.RequestAges(s.ask(render.ShowStats))
 }
 
 // session is a connection to HAProxy's runtime API in interactive mode. After an error, further

@@ -1,0 +1,143 @@
+package deploy
+
+import (
+	"context"
+	"maps"
+	"net/netip"
+	"os"
+	"slices"
+	"time"
+
+	"roost/internal/core"
+)
+
+// HAProxy sends sessions to a draining node, and Roost cannot see them. They count as in use until the pool's remember has passed
+// since the node's last use, or since this process first saw the drain.
+//
+// A use is a connection that two successive samples have found. Health checks and monitors make shorter ones, and would keep the drain
+// from ending. Requests on such short connections show only in the statistics of HAProxy's socket.
+
+// sampleEvery is the interval between samples. HAProxy keeps an idle connection for 5 s or more, unless the node closes it.
+const sampleEvery = time.Second
+
+type nodeKey struct {
+	pool core.PoolID
+	node core.NodeID
+}
+
+// drain is the state of a draining node that may have sessions in HAProxy. It is immutable.
+type drain struct {
+	lastUse time.Time
+	sockets map[uint64]bool // the inodes of the last sample's connections
+}
+
+// after returns the state after a sample that has found some sockets. lastRequest is zero if it is unknown.
+func (d drain) after(now time.Time, sockets map[uint64]bool, lastRequest time.Time) drain {
+	next := drain{lastUse: d.lastUse, sockets: sockets}
+	if lastRequest.After(next.lastUse) {
+		next.lastUse = lastRequest
+	}
+	for inode := range sockets {
+		if d.sockets[inode] {
+			next.lastUse = now
+		}
+	}
+	return next
+}
+
+// watchDrains samples the draining nodes until ctx is done or Stop is called.
+func (f *Files) watchDrains(ctx context.Context) {
+	tick := time.NewTicker(sampleEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+			f.sampleDrains(ctx, time.Now())
+		case <-f.stop:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (f *Files) sampleDrains(ctx context.Context, now time.Time) {
+	before := *f.drains.Load()
+	drains := map[nodeKey]drain{}
+	defer f.drains.Store(&drains)
+	if !slices.ContainsFunc(*f.targets.Load(), (*target).isHAProxy) {
+		return
+	}
+	cfg := f.o.Config()
+	for _, p := range f.o.Status().Pools {
+		targets, remember := f.sessionTargets(cfg, p.ID)
+		for i := 0; i < len(p.Nodes) && remember > 0; i++ {
+			n := &p.Nodes[i]
+			if n.AdminState != core.AdminDraining.String() {
+				continue
+			}
+			key := nodeKey{p.ID, n.ID}
+			d, isKnown := before[key]
+			if !isKnown || slices.ContainsFunc(targets, func(t *target) bool { return t.mayStartSessions(key) }) {
+				d.lastUse = now
+			}
+			addresses := f.addressesOf(ctx, n)
+			drains[key] = d.after(now, findConnections(addresses, targets), lastRequest(ctx, cfg, addresses, now))
+		}
+	}
+}
+
+func (t *target) isHAProxy() bool { return t.name == core.HAProxy }
+
+// mayStartSessions reports whether the file in force still gives new sessions to a node.
+func (t *target) mayStartSessions(key nodeKey) bool {
+	inForce := t.inForce.Load()
+	if inForce == nil {
+		return true
+	}
+	n := nodeIn(*inForce, key.pool, key.node)
+	return n.ID != "" && core.AdminStateOf(n.Holds) == core.AdminUp
+}
+
+// sessionTargets returns the programs that keep a pool's sessions on a draining node, and the pool's remember. That is 0 if there are none.
+func (f *Files) sessionTargets(cfg *core.Config, pool core.PoolID) (targets []*target, remember time.Duration) {
+	i := slices.IndexFunc(cfg.Pools, func(p core.Pool) bool { return p.ID == pool })
+	if i < 0 || cfg.Pools[i].Settings.Keeps != core.KeepsSessions {
+		return nil, 0
+	}
+	for _, t := range *f.targets.Load() {
+		if t.isHAProxy() && t.serves(cfg, pool) {
+			targets = append(targets, t)
+			remember = cfg.Pools[i].Settings.Remember
+		}
+	}
+	return targets, remember
+}
+
+// sessionsAt returns the wait for the sessions of a node that the file has as draining, or nil if it is over.
+func (f *Files) sessionsAt(cfg *core.Config, key nodeKey, now time.Time) *core.ProxySessions {
+	_, remember := f.sessionTargets(cfg, key.pool)
+	d, isKnown := (*f.drains.Load())[key]
+	if !isKnown {
+		d.lastUse = now
+	}
+	left := remember - now.Sub(d.lastUse)
+	if remember <= 0 || left <= 0 {
+		return nil
+	}
+	return &core.ProxySessions{RememberSeconds: remember.Seconds(), SecondsLeft: left.Seconds()}
+}
+
+// lastRequest returns when HAProxy last sent a request to one of some addresses. The result is zero without a working socket.
+func lastRequest(ctx context.Context, cfg *core.Config, to map[netip.AddrPort]bool, now time.Time) (last time.Time) {
+	i := slices.IndexFunc(cfg.Render, func(r core.Render) bool { return r.Name == core.HAProxy && r.Socket != "" })
+	if i < 0 {
+		return last
+	}
+	ages := newProgram(cfg.Render[i], os.Geteuid() == 0).requestAges(ctx)
+	maps.DeleteFunc(ages, func(addr netip.AddrPort, _ time.Duration) bool { return !to[addr] })
+	if len(ages) == 0 {
+		return last
+	}
+	return now.Add(-slices.Min(slices.Collect(maps.Values(ages))))
+}
