@@ -54,21 +54,28 @@ func clickTogether(clients []*http.Client, url string) (wait func() []string) {
 
 func TestSessionSurvivesARestartOfItsNodeAndLeavesAfterACrash(t *testing.T) {
 	t.Parallel()
-	for name, route := range map[string]string{"own cookie": `key: "cookie:lb", on_missing_key: set_cookie`, "learned cookie": `key: "cookie:session"`} {
+	const own, learned = `key: "cookie:lb", on_missing_key: set_cookie`, `key: "cookie:session"`
+	roost := func(t *testing.T, file string) (url string) {
+		return serveConfig(t, 1, "admin: { listen: ADMIN }\nlisteners: { web: { address: '127.0.0.1:0' } }\n"+file).url("")
+	}
+	haproxy := func(t *testing.T, file string) (url string) {
+		addr := porttest.Free(t)
+		startRendered(t, "haproxy", addr, t.TempDir(), fmt.Sprintf("listeners: { web: { address: %q } }\n%s", addr, file))
+		return "http://" + addr
+	}
+	for name, c := range map[string]struct {
+		route string
+		start func(t *testing.T, file string) (url string)
+	}{"own cookie": {own, roost}, "learned cookie": {learned, roost}, "rendered HAProxy": {own, haproxy}} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			restarted := newRestartableNode(t, "n1")
-			b := serveConfig(t, 1, fmt.Sprintf(`
-admin: { listen: ADMIN }
-listeners: { web: { address: "127.0.0.1:0" } }
-routes: [ { %s } ]
-pools: { app: { nodes: %q } }
-`, route, nodeList(restarted.addr, newNode(t, echoWithLogin("n2")))))
+			url := c.start(t, fmt.Sprintf("routes: [ { %s } ]\npools: { app: { nodes: %q } }\n", c.route, nodeList(restarted.addr, newNode(t, echoWithLogin("n2")))))
 			var visitors []*http.Client
 			waittest.Until(t, func() string {
 				client := newClient(t, false)
 				client.Jar, _ = cookiejar.New(nil) // fails only for options
-				if login, _ := get(t, client, b.url("/login")); login.Header.Get("Node") == restarted.name {
+				if login, _ := get(t, client, url+"/login"); login.Header.Get("Node") == restarted.name {
 					visitors = append(visitors, client)
 				}
 				if len(visitors) < 8 {
@@ -86,15 +93,15 @@ pools: { app: { nodes: %q } }
 			}
 
 			restarted.server.Close()
-			wait := clickTogether(visitors, b.url("/page"))
-			time.Sleep(500 * time.Millisecond) // the length of the restart
+			wait := clickTogether(visitors, url+"/page")
+			time.Sleep(1200 * time.Millisecond) // the length of the restart
 			restarted.start(t)
 			wantAll("during the restart", wait(), "n1")
-			wantAll("after the restart", clickTogether(visitors, b.url("/page"))(), "n1")
+			wantAll("after the restart", clickTogether(visitors, url+"/page")(), "n1")
 
 			restarted.server.Close()
 			crashedAt := time.Now()
-			wantAll("after the crash", clickTogether(visitors, b.url("/page"))(), "n2")
+			wantAll("after the crash", clickTogether(visitors, url+"/page")(), "n2")
 			if waited := time.Since(crashedAt); waited < core.RefusalGrace {
 				t.Errorf("the sessions moved after %v, want at least %v", waited, core.RefusalGrace)
 			}

@@ -113,10 +113,15 @@ func WithNodes(cfg *core.Config, pools []core.PoolStatus) *core.Config {
 // and tried anyway, as in Roost. The exception is nodes with host names: one unresolvable name
 // makes nginx reject the whole file. So is a node that declines its check while another fails in some other way,
 // because it may be a standby. With health.must_pass, only the nodes that have passed are kept.
-func TakeDownDead(pools []core.PoolStatus) {
+//
+// program is the name of the file's format. HAProxy checks nodes itself, and forgets the sessions of a node that is left out. Its
+// file therefore has an unhealthy node for as long as that keeps its sessions.
+func TakeDownDead(pools []core.PoolStatus, program string) {
 	for i := range pools {
 		for j := range pools[i].Nodes {
-			if n := &pools[i].Nodes[j]; isLeftOut(&pools[i], n) {
+			n := &pools[i].Nodes[j]
+			staysForSessions := program == core.HAProxy && n.KeepsSessions && !n.Declines
+			if isLeftOut(&pools[i], n) && !staysForSessions {
 				n.AdminState = core.AdminDown.String()
 			}
 		}

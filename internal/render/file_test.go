@@ -128,10 +128,24 @@ func TestDeadNodesStayOnlyWhenAllAreDead(t *testing.T) {
 		{Nodes: []core.NodeStatus{{Address: "gone.test:80", Health: "unhealthy"}, {Address: "10.0.0.2:80", Health: "unhealthy"}}, Panic: true},
 		{Nodes: []core.NodeStatus{{Address: "10.0.0.1:80", Health: "checking"}, {Address: "10.0.0.2:80", Health: core.Healthy.String()}}, MustPass: true},
 	}
-	render.TakeDownDead(pools)
+	render.TakeDownDead(pools, core.Nginx)
 	for _, p := range pools {
 		if p.Nodes[0].AdminState != "down" || p.Nodes[1].AdminState == "down" {
 			t.Errorf("nodes after TakeDownDead: %+v, want only the first one down", p.Nodes)
+		}
+	}
+}
+
+func TestOnlyHAProxyKeepsAnUnhealthyNodeForItsSessions(t *testing.T) {
+	for program, want := range map[string]string{core.HAProxy: "up down down", core.Nginx: "down down down"} {
+		pools := []core.PoolStatus{{Nodes: []core.NodeStatus{{KeepsSessions: true}, {KeepsSessions: true, Declines: true}, {}}}}
+		for i := range pools[0].Nodes {
+			pools[0].Nodes[i].Health = core.Unhealthy.String()
+			pools[0].Nodes[i].AdminState = core.AdminUp.String()
+		}
+		render.TakeDownDead(pools, program)
+		if n := pools[0].Nodes; n[0].AdminState+" "+n[1].AdminState+" "+n[2].AdminState != want {
+			t.Errorf("%s: nodes after TakeDownDead: %+v, want the states %s", program, n, want)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"roost/internal/core"
 	"roost/internal/core/keymemory"
@@ -177,4 +178,15 @@ func (h *haproxy) peers() {
 	first := slices.MinFunc(h.cfg.Listeners, func(a, b core.Listener) int { return strings.Compare(a.Name, b.Name) })
 	digest := sha256.Sum256([]byte(first.Address))
 	h.line("\npeers %s\n\tpeer \"${HAPROXY_LOCALPEER}\" abns@roost-%x", peersSection, digest[:8])
+}
+
+// retriesOf returns the number of retries of a failed connect. HAProxy pauses for a second before each, except for the last,
+// which goes to another server. A session therefore needs enough of them to outlast a restart of its server.
+func retriesOf(p *core.Pool, setsCookie bool) int {
+	retries := max(p.Settings.MaxTries-1, 0)
+	bindsSessions := setsCookie || (keepsSessions(p) && p.Settings.Remember > 0)
+	if retries == 0 || !bindsSessions {
+		return retries
+	}
+	return max(retries, int(core.RefusalGrace/time.Second)+1)
 }

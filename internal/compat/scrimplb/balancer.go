@@ -208,7 +208,7 @@ func (b *Balancer) print() {
 	if b.member.file.Generator == core.Nginx {
 		cfg := b.loaded.Load()
 		pools := b.o.Status().Pools
-		render.TakeDownDead(pools)
+		render.TakeDownDead(pools, core.Nginx)
 		out, err := render.File(&cfg.Render[0], render.WithNodes(cfg, pools), deploy.Inspect(cfg, &cfg.Render[0], nil))
 		if err != nil {
 			b.member.log.Error("failed to print the nginx configuration", "error", err)

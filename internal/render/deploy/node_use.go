@@ -26,19 +26,21 @@ func (f *Files) Use(ctx context.Context, pool core.PoolID, node *core.NodeStatus
 	if len(targets) == 0 {
 		return nil
 	}
-	status := f.o.Status()
-	render.TakeDownDead(status.Pools)
-	wanted := nodeIn(render.WithNodes(cfg, status.Pools).Pools, pool, node.ID)
 	use := &core.ProxyUse{}
+	isDraining := false // in some file; a node that is left out has lost its sessions
 	for _, t := range targets {
+		status := f.o.Status()
+		render.TakeDownDead(status.Pools, t.name)
+		wanted := nodeIn(render.WithNodes(cfg, status.Pools).Pools, pool, node.ID)
 		if inForce := t.inForce.Load(); inForce == nil || !sameNode(nodeIn(*inForce, pool, node.ID), wanted) {
 			use.Pending = append(use.Pending, t.name)
 		}
+		isDraining = isDraining || core.AdminStateOf(wanted.Holds) == core.AdminDraining
 	}
 	if node.AdminState != core.AdminUp.String() {
 		use.Connections = len(findConnections(f.addressesOf(ctx, node), targets))
 	}
-	if core.AdminStateOf(wanted.Holds) == core.AdminDraining { // an unhealthy node is left out, so its sessions have moved
+	if isDraining {
 		use.Sessions = f.sessionsAt(cfg, nodeKey{pool, node.ID}, time.Now())
 	}
 	return use

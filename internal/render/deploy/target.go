@@ -121,7 +121,7 @@ func (t *target) rerender(ctx context.Context) bool {
 	}
 	t.conf = cfg.Render[i]
 	t.setEmptyDeadline(cfg, &status)
-	render.TakeDownDead(status.Pools)
+	render.TakeDownDead(status.Pools, t.conf.Name)
 	inForce := render.WithNodes(cfg, status.Pools)
 	sameInput := cfg == t.cfg && slices.EqualFunc(inForce.Pools, t.pools, sameNodes)
 	if sameInput && !t.hasNewCertificates(cfg) && !t.namesHaveChanged(ctx) {
