@@ -4,7 +4,7 @@ package buildversion
 import "runtime/debug"
 
 // Number is the release that this source is, or will become. The Makefile and packaging/release read this line.
-const Number = "0.11.0"
+const Number = "0.12.0"
 
 // Of returns the version of a binary, such as v1.2.3. A build from git also has its commit, as in v1.2.3+0123abcd,
 // and ".dirty" if the checkout had changes. info may be nil.
