@@ -13,7 +13,6 @@ import (
 	"roost/internal/store"
 	"roost/internal/testkit/budgettest"
 	"roost/internal/testkit/waittest"
-	"roost/internal/traffic/engine/enginetest"
 )
 
 // manyPools returns a configuration of n pools with two nodes and a host route each. No two pools
@@ -91,7 +90,7 @@ func heapStats() (live, allocated int64) {
 }
 
 func TestMemoryPerPoolIsWithinBudget(t *testing.T) {
-	if enginetest.RaceEnabled {
+	if budgettest.RaceEnabled {
 		t.Skip("the race detector changes allocations")
 	}
 	t.Parallel()

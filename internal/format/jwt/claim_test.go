@@ -7,6 +7,9 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+
+	"roost/internal/core"
+	"roost/internal/testkit/budgettest"
 )
 
 func TestClaimsAreReadStrictly(t *testing.T) {
@@ -56,6 +59,16 @@ func TestClaimsAreReadStrictly(t *testing.T) {
 		`{"c":"\ude00\ud83d"}`:                "none",
 		`{"c":"\ud83dx"}`:                     "none",
 		"\ufeff{\"c\":\"x\"}":                 "none",
+		`{"c":}`:                              "none",
+		`{"d":],"c":"x"}`:                     "none",
+		`{"c":"x"]`:                           "none",
+		`{"c":"x"}{}`:                         "none",
+		`{"d":1,"d":2,"c":"x"}`:               "x",
+		"{\"c\":\"a\xff\"}":                   "none", // servers disagree about how to repair invalid Unicode
+		"{\"c\":\"x\",\"c\xff\":\"y\"}":       "none",
+		`{"c":"x","c\ud83d":"y"}`:             "none",
+		"{\"c\":\"x\",\"name\":\"Zo\xeb\"}":   "x",
+		`{"c":"x","name":"\ud83d"}`:           "x",
 		`{"c":"x","d":` + strings.Repeat("[", maxDepth) + strings.Repeat("]", maxDepth) + `}`:     "none",
 		`{"c":"x","d":` + strings.Repeat("[", maxDepth-1) + strings.Repeat("]", maxDepth-1) + `}`: "x",
 	} {
@@ -68,7 +81,7 @@ func TestClaimsAreReadStrictly(t *testing.T) {
 		}
 	}
 	for _, token := range []string{"", ".", "..", "a.b", "a.e30.c.d", "a.e30.c.d.e", "a.eyJjIjoxfQ==.s", "a.eyJjIjoxfQ=.s", "a.eyJjIjoxfR.s",
-		"a.eyJj+jox.s", "a. eyJjIjoxfQ.s", "a.eyJjIjoxfQA.s", "a.eyJjIjoxfQ" + strings.Repeat("A", maxToken) + ".s"} {
+		"a.eyJj+jox.s", "a. eyJjIjoxfQ.s", "a.eyJj\nIjoxfQ.s", "a.eyJj\r\n\r\nIjoxfQ.s", "a.eyJjIjoxfQA.s", "a.eyJjIjoxfQ" + strings.Repeat("A", maxToken) + ".s"} {
 		if got, ok := AppendClaim(nil, token, "c"); ok {
 			t.Errorf("AppendClaim of the malformed token %.40q = %q, want no claim", token, got)
 		}
@@ -245,4 +258,60 @@ func FuzzJWT(f *testing.F) {
 func jwtOf(claims string) string {
 	e := base64.RawURLEncoding
 	return e.EncodeToString([]byte(`{"alg":"RS256"}`)) + "." + e.EncodeToString([]byte(claims)) + ".c2ln"
+}
+
+// usualClaims are those of an access token.
+const usualClaims = `{"iss":"https://login.example.com/","sub":"auth0|5f7c8ec7c33c6c004bbafe82","aud":["https://api.example.com","account"],"azp":"web",` +
+	`"exp":1800000000,"iat":1799996400,"scope":"openid profile email","realm_access":{"roles":["user","billing"]},"name":"Zo\u00eb Smith","org":{"id":"acme"}}`
+
+// measuredTokens returns tokens with the claim org.id. All but the usual one are near maxToken, and the deep one is rejected.
+func measuredTokens() map[string]string {
+	with := func(value string) string { return jwtOf(`{"a":` + value + `,"org":{"id":"acme"}}`) }
+	return map[string]string{
+		"usual":       jwtOf(usualClaims),
+		"long string": with(`"` + strings.Repeat("x", 12000) + `"`),
+		"many values": with("[" + strings.Repeat("1,", 6000) + "1]"),
+		"deep":        with(strings.Repeat("[", 6000) + strings.Repeat("]", 6000)),
+	}
+}
+
+func TestAppendClaimDoesNotAllocate(t *testing.T) {
+	if budgettest.RaceEnabled {
+		t.Skip("the race detector makes sync.Pool drop items")
+	}
+	if budgettest.Delegate(t) {
+		return
+	}
+	buf := make([]byte, 0, 64)
+	for name, token := range measuredTokens() {
+		var found bool
+		allocs := testing.AllocsPerRun(100, func() { _, found = AppendClaim(buf, token, "org.id") })
+		if want := name != "deep"; allocs != 0 || found != want {
+			t.Errorf("%s: AppendClaim = %v with %v allocations, want %v with 0", name, found, allocs, want)
+		}
+	}
+}
+
+func TestLongClaimIsCutAtMaxKey(t *testing.T) {
+	token := jwtOf(`{"c":"` + strings.Repeat("x", core.MaxKey+1) + `"}`)
+	for _, used := range []int{0, 10, core.MaxKey, core.MaxKey + 1} {
+		got, ok := AppendClaim(make([]byte, used), token, "c")
+		if want := max(used, core.MaxKey); !ok || len(got) != want {
+			t.Errorf("AppendClaim after %d bytes = %d bytes, %v; want %d, true", used, len(got), ok, want)
+		}
+	}
+}
+
+func BenchmarkAppendClaim(b *testing.B) {
+	tokens := measuredTokens()
+	tokens["malformed"] = jwtOf(`{"` + strings.Repeat("x", 12000) + `":!}`)
+	for name, token := range tokens {
+		b.Run(name, func(b *testing.B) {
+			b.ReportAllocs()
+			buf := make([]byte, 0, 64)
+			for b.Loop() {
+				AppendClaim(buf, token, "org.id")
+			}
+		})
+	}
 }

@@ -5,7 +5,6 @@ import (
 	"crypto/ed25519"
 	"crypto/rsa"
 	"crypto/x509"
-	"encoding/base64"
 	"fmt"
 	"math"
 	"strconv"
@@ -161,7 +160,7 @@ func (ks *Keys) hasSigned(head, text, sig string) bool {
 	if _, kind := findClaim(nil, head, "crit"); kind != claimNone {
 		return false
 	}
-	signature, err := base64.RawURLEncoding.Strict().DecodeString(sig)
+	signature, err := strictBase64.DecodeString(sig)
 	if err != nil {
 		return false
 	}

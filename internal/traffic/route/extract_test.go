@@ -315,6 +315,9 @@ func TestMatchingAndFindingKeysAllocateNothing(t *testing.T) {
 		"{app}/{fn}", "path", "host", "path[-1]", "header:X-Org", "query:a b", "cookie:c", "client_ip", "sni", "jwt:nested.room", "cert:cn", "cert:dns",
 		"{header:X-Org}-{query:room}-{cookie:c}-{jwt:org}-{client_ip}",
 	} {
+		if budgettest.RaceEnabled && strings.Contains(text, "jwt:") {
+			continue // the JSON decoder comes from a sync.Pool, which drops items under the race detector
+		}
 		rt, want := compile(t, core.Match{Paths: patterns(t, "/r/{app}/{fn...}")}, "query:missing", text)
 		lv := &core.ListenerView{Routes: []*core.Route{rt}, FieldNames: want}
 		r := request("GET", "EXAMPLE.com:80", "/r/app/f%2Fn?room=1&a%20b=x", want, "X-Org: acme", "Cookie: a=b; c=d",
