@@ -3,9 +3,7 @@ package e2e
 import (
 	"fmt"
 	"os/exec"
-	"path/filepath"
 	"slices"
-	"strings"
 	"syscall"
 	"testing"
 
@@ -110,30 +108,4 @@ func TestUpgradeKeepsAgentNodesWithoutAGap(t *testing.T) {
 	l.begun(t, 400)
 	served(t, l, was, "")
 	stayed(t, was, "", m)
-}
-
-func TestUpgradeThatWouldLeaveOutAgentNodesIsRefused(t *testing.T) {
-	t.Parallel()
-	m := newMember(t, "lb1", "n1="+newNode(t, echo("n1")), freePorts(t, 3))
-	m.key = gossipKey(t)
-	m.bin = filepath.Join(shortDir(t), "roost")
-	install(t, releasedBinary(t), m.bin)
-	boot(t, m)
-	startNodeWithAgent(t, "n2", m)
-	waittest.Until(t, func() string {
-		if at := m.places(t); !slices.Contains(at[:], "n2") {
-			return "no key is on the agent's node"
-		}
-		return ""
-	})
-	install(t, roostBinary(t), m.bin)
-	if _, stderr, code := m.roost(t, "upgrade"); code == 0 || !strings.Contains(stderr, `add the entry "agents"`) {
-		t.Fatalf("roost upgrade: exit code %d, want a refusal that names the entry\n%s", code, stderr)
-	}
-	m.nodes += ",agents"
-	m.write(t)
-	m.upgrade(t)
-	if at := m.places(t); !slices.Contains(at[:], "n2") {
-		t.Error("after the upgrade, no key is on the agent's node")
-	}
 }

@@ -112,7 +112,7 @@ func (f *fake) options() Options {
 		Variables: func() api.Variables { return api.Variables{Values: map[string]string{"PORT": "80"}} },
 		Explain: func(q api.Request) (api.Explanation, error) {
 			return api.Explanation{Listener: "public", Route: "functions", Pool: "fn", Key: q.URL, HasKey: true, Slots: 2, Live: true, Homes: 1,
-				Candidates: []api.Candidate{{Node: "n2", Address: "10.0.0.2:80", Home: true, Health: "healthy", Verdict: "well", AdminState: "up", Duty: "up", Limit: 4, Chosen: true}},
+				Candidates: []api.Candidate{{Node: "n2", Address: "10.0.0.2:80", Home: true, Health: "healthy", AdminState: "up", Limit: 4, Chosen: true}},
 				Choice:     "n2", Why: "home"}, f.refuse
 		},
 		View: func(screen api.Screen) (*api.View, error) {

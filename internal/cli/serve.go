@@ -97,11 +97,6 @@ func (s *source) serve(cmd *cobra.Command, o serve.Options, parent *upgrade.Pare
 	if err != nil {
 		return err
 	}
-	if parent != nil {
-		if err := checkAgentsAtUpgrade(cmd.Context(), cfg); err != nil {
-			return &failure{code: exitFail, err: err}
-		}
-	}
 	o.Load = s.read
 	o.FromFlags = s.file == ""
 	o.LogTo = cmd.ErrOrStderr()

@@ -145,7 +145,7 @@ func (h Health) String() string {
 	return [...]string{"checking", "healthy", "degraded", "unhealthy"}[h]
 }
 
-// Verdict returns the name of the state in the JSON field verdict, which the commands of release 0.10.0 read.
+// Verdict returns the name of the state in the transcripts of package health.
 func (h Health) Verdict() string { return [...]string{"unproven", "well", "ailing", "dead"}[h] }
 
 // AdminState is a node's admin state, as set by operators and the leader. It is derived from the holds

@@ -5,7 +5,7 @@ type Rival struct {
 	// Slots has the nodes of the keys without a pin. If it is nil, any key may have another node there.
 	Slots *Table
 	Pins  map[KeyHash]NodeID // by the ShardHash of the key
-	// ComparesLists is set unless that balancer has release 0.10.0. It then refuses the listed tenants that it would misplace.
+	// ComparesLists is set if the pool keeps data on that balancer too. That balancer then refuses the listed tenants that it would misplace.
 	ComparesLists bool
 	Next          *Rival // the layout of a further balancer, or nil
 }

@@ -24,7 +24,7 @@ type layouts struct {
 }
 
 // openLayouts compares cfg with the layouts that the previous process has accepted. A departure fails an upgrade, and
-// holds its pool at a start. inherited is nil unless a running process has handed its layouts over.
+// holds its pool at a start. In an upgrade, inherited has the layouts of the running process.
 func (b *Balancer) openLayouts(cfg *core.Config, stored []*core.Table, inherited []byte) error {
 	l := &b.layouts
 	l.file = atomicfile.State{Name: persist.OwnName(cfg, "layouts"), Backlog: b.unsaved, Log: b.log,
@@ -34,13 +34,10 @@ func (b *Balancer) openLayouts(cfg *core.Config, stored []*core.Table, inherited
 		l.file.Dir = cfg.State
 	}
 	var accepted layout.Set
-	switch {
-	case b.o.Parent == nil:
+	if b.o.Parent == nil {
 		accepted, _ = atomicfile.LoadJSON[layout.Set](&l.file)
-	case inherited != nil: // a process without layouts may have confirmed changes since the file was written
-		if err := json.Unmarshal(inherited, &accepted); err != nil {
-			return fmt.Errorf("read the layouts of the running process: %w", err)
-		}
+	} else if err := json.Unmarshal(inherited, &accepted); err != nil {
+		return fmt.Errorf("read the layouts of the running process: %w; if its release is older than the previous one, restart Roost instead", err)
 	}
 	byPool := make(map[core.PoolID]*core.Table, len(stored))
 	for _, t := range stored {

@@ -337,9 +337,7 @@ type Candidate struct {
 	Address    string      `json:"address"`
 	Home       bool        `json:"home"`
 	Health     string      `json:"health" doc:"checking, healthy, degraded or unhealthy"`
-	Verdict    string      `json:"verdict" doc:"health in other words; the next release removes it"`
 	AdminState string      `json:"admin_state" doc:"up, joining, draining or down"`
-	Duty       string      `json:"duty" doc:"the same as admin_state; the next release removes it"`
 	InFlight   int64       `json:"in_flight"`
 	Elsewhere  float64     `json:"elsewhere,omitempty" doc:"requests in flight from other balancers over the last few seconds; they count towards the limit"`
 	Limit      int64       `json:"limit" doc:"requests in flight above which the next node is tried"`

@@ -58,8 +58,7 @@ type Open struct {
 	Nodes     []OpenNode     `json:"nodes,omitempty"`
 	Pools     []OpenPool     `json:"pools,omitempty"`
 	Census    []core.Census  `json:"census,omitempty"`
-	Answers   bool           `json:"answers,omitempty"` // always true; only release 0.10.0 reads it
-	Stays     bool           `json:"stays,omitempty"`   // the process has received no signal to stop
+	Stays     bool           `json:"stays,omitempty"` // the process has received no signal to stop
 }
 
 // OpenPool is a pool for which an older process accepts placements.

@@ -254,8 +254,8 @@ func (o *OlderProcesses) AddNodes(pools []core.PoolStatus) {
 			j := slices.IndexFunc(p.Nodes, func(s core.NodeStatus) bool { return s.ID == n.Node })
 			if j < 0 {
 				j = len(p.Nodes)
-				p.Nodes = append(p.Nodes, core.NodeStatus{ID: n.Node, Address: n.Address, Sources: []string{}, Duty: core.AdminDown.String(),
-					AdminState: core.AdminDown.String(), Verdict: core.Checking.Verdict(), Health: core.Checking.String(),
+				p.Nodes = append(p.Nodes, core.NodeStatus{ID: n.Node, Address: n.Address, Sources: []string{},
+					AdminState: core.AdminDown.String(), Health: core.Checking.String(),
 					Reason: "removed, with requests or connections still there"})
 			}
 			p.InFlight += n.InFlight

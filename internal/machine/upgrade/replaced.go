@@ -133,7 +133,7 @@ func (r *Replaced) open(census []core.Census) Open {
 
 // StillOpen returns the open connections and requests of this process, excluding older processes.
 func StillOpen(s *core.Snapshot, ls []core.ListenerStatus, census []core.Census) Open {
-	open := Open{Census: census, Answers: true}
+	open := Open{Census: census}
 	for _, l := range ls {
 		if l.Connections > 0 {
 			open.Listeners = append(open.Listeners, OpenListener{Name: l.Name, Address: l.Address, Connections: l.Connections})

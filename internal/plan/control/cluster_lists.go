@@ -15,15 +15,10 @@ import (
 type Lists struct {
 	Pools    []PoolList     `json:"Pools"`
 	Listings []core.Listing `json:"Listed"`
-	// KnowsPorts is always true in a balancer's lists. Only release 0.10.0 reads it.
-	KnowsPorts bool `json:"KnowsPorts,omitempty"`
 	// OwnListeners holds the listed addresses at which the balancer itself listens.
 	OwnListeners []string `json:"OwnListeners,omitempty"`
 	// OwnHosts holds the addresses of the balancer's machine that agents have, or name.
 	OwnHosts []netip.Addr `json:"OwnHosts,omitempty"`
-	// KnowsScopes and KnowsInterim are like KnowsPorts.
-	KnowsScopes  bool `json:"KnowsScopes,omitempty"`
-	KnowsInterim bool `json:"KnowsInterim,omitempty"`
 	// AgentNodes holds the nodes that the balancer has received from agents.
 	AgentNodes AgentNodes `json:"AgentNodes,omitempty"`
 
@@ -54,8 +49,7 @@ type PoolList struct {
 // ownLists returns the Lists for this balancer's configuration and node sources. They lack the pools that are held, so
 // that a mistake in this balancer's file does not affect its peers.
 func (c *clusterState) ownLists(cfg *core.Config, listings []core.Listing, tenants map[core.PoolID]*TenantList) Lists {
-	l := Lists{KnowsPorts: true, KnowsScopes: true, KnowsInterim: true, OwnListeners: slices.Sorted(maps.Keys(c.ownListeners)), OwnHosts: c.ownHosts,
-		AgentNodes: c.agentNodes}
+	l := Lists{OwnListeners: slices.Sorted(maps.Keys(c.ownListeners)), OwnHosts: c.ownHosts, AgentNodes: c.agentNodes}
 	isHeld := map[core.PoolID]bool{}
 	room := maxTenantLists
 	for i := range cfg.Pools {

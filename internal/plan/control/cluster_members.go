@@ -26,10 +26,6 @@ type State struct {
 
 	Delegate   core.MemberID `json:"Heir,omitempty"`     // the balancer to which it has lent its vote; see cluster_seat.go
 	FormerName core.MemberID `json:"Formerly,omitempty"` // the stopped balancer whose state and vote it has taken over
-
-	// These are always true. Only release 0.10.0 reads them.
-	Retires    bool `json:"Retires,omitempty"`
-	FineRanges bool `json:"FineRanges,omitempty"`
 }
 
 // syncTimeout is how long a leader waits for the nodes and edits of a balancer that has just become
@@ -235,7 +231,6 @@ func (c *clusterState) knownMembers() []core.MemberID {
 // ownState returns the fields of this balancer's State that do not depend on its configuration, edits or tables.
 func (c *clusterState) ownState() State {
 	s := State{Epoch: c.epoch(), Store: c.store, Edits: c.editsDigest, Leaving: c.leaving, Condition: c.condition, UnreachableVoters: c.unreachableVoters()}
-	s.FineRanges = true
 	// Report ReadOnly when yielding, so that peers which do not reach the other balancer of this name
 	// also skip this one as leader.
 	s.ReadOnly = s.ReadOnly || c.yields(c.self.ID)
@@ -243,7 +238,6 @@ func (c *clusterState) ownState() State {
 	s.Interim = c.interim
 	s.Delegate = c.seat.Delegate
 	s.FormerName = c.formerName()
-	s.Retires = true
 	return s
 }
 

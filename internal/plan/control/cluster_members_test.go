@@ -123,6 +123,6 @@ func TestLostVoterIsRecordedAsSoonAsAMajorityMissesIt(t *testing.T) {
 
 func TestStateCarriesTheConfigurationAndTheFeaturesOfTheRelease(t *testing.T) {
 	s := joined(t, savedBy("me", "me"), noPools(), "")
-	s.want("State", lastSent[State](s), State{Epoch: s.disk.manifest.Epoch, Config: noPools().ClusterDigest.String(), Retires: true, FineRanges: true})
+	s.want("State", lastSent[State](s), State{Epoch: s.disk.manifest.Epoch, Config: noPools().ClusterDigest.String()})
 	s.want("own time in the status", s.Status().Members.Members[0].Since, s.offset.UTC(s.now))
 }

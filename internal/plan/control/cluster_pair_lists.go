@@ -140,8 +140,8 @@ func (d *ceded) add(listed map[nodeKey]mono.Time, except map[nodeKey]bool) {
 // validLists returns the lists of a peer without the ceded part, or nil if they are unknown.
 func (p *peer) validLists() *Lists {
 	switch {
-	case p.ceded.all: // these lists are saved, and release 0.10.0 reads them after a rollback
-		return &Lists{KnowsPorts: true, KnowsScopes: true, KnowsInterim: true}
+	case p.ceded.all:
+		return &Lists{}
 	case p.lists == nil || p.ceded.nodes == nil:
 		return p.lists
 	}

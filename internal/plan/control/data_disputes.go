@@ -145,7 +145,7 @@ func (c *clusterState) poolListOf(member core.MemberID, pool core.PoolID) *PoolL
 func (w *World) compareLayouts(p *pool, in disputeInputs) dispute {
 	d := dispute{inputs: in, status: core.PoolShards{Pool: p.conf.ID, Shards: append([]core.NodeID{}, in.theirs.Intent.Shards...)}}
 	theirs := in.theirs.Tenants
-	if theirs == nil { // the pool keeps no data there, or the peer has release 0.10.0
+	if theirs == nil { // the pool keeps no data there
 		theirs = newTenantList(in.theirs.Intent.Pins, in.ours.Routes)
 	}
 	rival := &core.Rival{Slots: slotsOfPeer(p, &in.theirs.Intent, in.shared), ComparesLists: in.theirs.Tenants != nil}

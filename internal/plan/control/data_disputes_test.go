@@ -47,11 +47,31 @@ func TestBalancersRefuseExactlyTheTenantsWhoseNodesDiffer(t *testing.T) {
 		s.from("q", listsFor(ours))
 		s.from("p", listsFor(theirs))
 		s.want(name+": refused tenants", s.refusedTenants(), want)
-		s.from("p", Lists{Pools: []PoolList{{ID: "fn", Intent: theirs.Pools[0].Intent}}})
-		s.want(name+": refused tenants beside release 0.10.0", s.refusedTenants(), want)
 		s.from("p", listsFor(ours))
 		s.want(name+": refused tenants once the files agree", s.refusedTenants(), []string(nil))
 	}
+}
+
+// A peer on which the pool still keeps rooms reads no tenants file, and serves every tenant by the cluster's table.
+func TestListedTenantsAreComparedWithTheTableOfAPeerThatKeepsRooms(t *testing.T) {
+	ours := roomsConfig("abc", withShards("ab"))
+	rooms := roomsConfig("abc")
+	s := ledBy(t, "p", ours)
+	s.from("q", listsFor(ours))
+	s.do(s.laterManifest(1, rooms))
+	key := []byte("org1")
+	undisputedNodes := func() (nodes []core.NodeID) {
+		for _, node := range []core.NodeID{"a", "b", "c"} {
+			if !s.pool().IsDisputed(key, core.Tenant{Name: node, IsListed: true}) {
+				nodes = append(nodes, node)
+			}
+		}
+		return nodes
+	}
+	s.from("p", listsFor(rooms))
+	s.want("nodes that a line may name beside rooms", undisputedNodes(), []core.NodeID{s.World().cluster.tables["fn"].NodeWithoutPin(key)})
+	s.from("p", listsFor(roomsConfig("abc", withShards("abc"))))
+	s.want("nodes that a line may name beside other shards", undisputedNodes(), []core.NodeID{"a", "b", "c"})
 }
 
 func TestOtherRoutesRefuseAllTenantsUnlessThePeerHoldsItsPool(t *testing.T) {

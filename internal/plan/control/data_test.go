@@ -71,7 +71,7 @@ func TestShardIsRefusedWhileBalancersGiveItDifferentAddresses(t *testing.T) {
 	const restored = "10.9.9.9:80"
 	moved := roomsConfig("abc", withShards("abc"))
 	moved.Pools[0].Intent.Nodes[0].Addr = restored
-	newLists := Lists{KnowsPorts: true, KnowsScopes: true, Pools: []PoolList{{ID: "fn", Intent: moved.Pools[0].Intent}}}
+	newLists := Lists{Pools: []PoolList{{ID: "fn", Intent: moved.Pools[0].Intent}}}
 	for _, late := range []core.MemberID{"first", "p"} { // the order of the names must not matter
 		s := joined(t, savedBy("me", "first me p"), roomsConfig("abc", withShards("abc")), "first, p")
 		s.from("first", newLists)

@@ -235,7 +235,7 @@ func describe(p *core.PoolView) string {
 	fmt.Fprintf(&b, "%s %d.%d.%d:", p.ID, p.Table.Epoch.Era, p.Table.Epoch.Term, p.Table.Epoch.Seq)
 	for i := range p.Nodes {
 		n := &p.Nodes[i]
-		fmt.Fprintf(&b, " %s=%d/%v", n.ID, n.EffectiveWeight, n.Health.Verdict())
+		fmt.Fprintf(&b, " %s=%d/%v", n.ID, n.EffectiveWeight, n.Health)
 		if n.AdminState != core.AdminUp {
 			fmt.Fprintf(&b, "/%v", n.AdminState)
 		}
@@ -357,7 +357,7 @@ func (s *player) status() {
 		}
 		for _, n := range p.Nodes {
 			s.printf("    %s %s by %s %s %s since %v %v/%v in flight %d requests %d connect %d broken %d errors %d %s%s", n.ID, n.Address,
-				cmp.Or(strings.Join(n.Sources, ","), "nobody"), n.Duty, n.Verdict, n.Since.Sub(time.Unix(0, 0)), n.Effective, n.Weight, n.InFlight, n.Requests,
+				cmp.Or(strings.Join(n.Sources, ","), "nobody"), n.AdminState, n.Health, n.Since.Sub(time.Unix(0, 0)), n.Effective, n.Weight, n.InFlight, n.Requests,
 				n.ConnectFail, n.Broken, n.Errors, n.Reason, describeHeld(n.Held))
 		}
 	}

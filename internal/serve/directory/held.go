@@ -3,7 +3,6 @@ package directory
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -76,8 +75,6 @@ func (k *Keeper) Hold(ctx context.Context, id core.PoolID, name string) (api.Ten
 func (k *Keeper) askForHold(ctx context.Context, member core.MemberID, id core.PoolID, h hold) string {
 	var answer holdAnswer
 	switch err := k.call(ctx, member, question{Pool: id, Hold: &h}, &answer); {
-	case errors.Is(err, errors.ErrUnsupported):
-		return fmt.Sprintf("%s runs a release without tenants files", member)
 	case err != nil:
 		return fmt.Sprintf("%s does not respond (if it is down, run 'roost members forget %[1]s')", member)
 	case !answer.IsHeld:

@@ -115,7 +115,6 @@ func (s *supervisor) answer(ctx context.Context, c *protocol.Conn, q protocol.Re
 		}
 	case "wake", "sleep", "stop", "restart":
 		err = s.command(q)
-		a.AllIDs = true
 	case "open_requests":
 		err = s.with(q, func(v *service) { v.do(func() { v.awaitedAt = time.Now() }) })
 	case "take":
