@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"runtime"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -80,13 +81,29 @@ func TestOnlyChangedTablesAreReplacedAndStored(t *testing.T) {
 	expectStored(start(t, manyPools(pools, 81), testOptions{store: s}), "the restart", 0)
 }
 
-// heapStats returns the live heap and the total of all allocations so far, in bytes.
-func heapStats() (live, allocated int64) {
+// collectGarbage collects twice, because only the second collection empties each sync.Pool.
+func collectGarbage() {
 	runtime.GC()
-	runtime.GC() // the second collection empties each sync.Pool
-	var m runtime.MemStats
-	runtime.ReadMemStats(&m)
-	return int64(m.HeapAlloc), int64(m.TotalAlloc)
+	runtime.GC()
+}
+
+// liveBytes returns the size of the live objects that were allocated while runtime.MemProfileRate was 1. It leaves out
+// the runtime's records of threads and goroutines, whose number depends on the machine and its load.
+func liveBytes() (total int64) {
+	collectGarbage()
+	var records []runtime.MemProfileRecord
+	n, ok := runtime.MemProfile(nil, false)
+	for !ok {
+		records = make([]runtime.MemProfileRecord, n+100)
+		n, ok = runtime.MemProfile(records, false)
+	}
+	isOutsideRuntime := func(pc uintptr) bool { return !strings.HasPrefix(runtime.FuncForPC(pc).Name(), "runtime.") }
+	for _, r := range records[:n] {
+		if slices.ContainsFunc(r.Stack(), isOutsideRuntime) {
+			total += r.InUseBytes()
+		}
+	}
+	return total
 }
 
 func TestMemoryPerPoolIsWithinBudget(t *testing.T) {
@@ -97,33 +114,56 @@ func TestMemoryPerPoolIsWithinBudget(t *testing.T) {
 	if budgettest.Delegate(t) {
 		return
 	}
-	const pools, maxLive, maxAllocated = 300, 15_000, 42_000
+	const pools, maxLive = 300, 14_800
+	runtime.MemProfileRate = 1
 	lb := start(t, manyPools(1, 80), testOptions{})
 	lb.storage.Settle(t.Context()) // storing a table uses a large compressor
-	empty, _ := heapStats()
-	lb.write(manyPools(pools, 80))
-	lb.mustReload()
-	// Periodic tasks allocate too, so take the least of several reloads.
-	allocated := int64(math.MaxInt64)
-	for i := range 3 {
-		lb.write(manyPools(pools, 81+i))
-		lb.storage.Settle(t.Context())
-		_, before := heapStats()
+	empty := liveBytes()
+	// The second reload shows whether a configuration is released. It changes no table, because a replaced
+	// manifest stays in the cache for a while.
+	for i := range 2 {
+		lb.write(strings.Replace(manyPools(pools, 80), "site0.example.com", fmt.Sprintf("site0.example%d.com", i), 1))
 		lb.mustReload()
-		_, after := heapStats()
-		allocated = min(allocated, (after-before)/pools)
 	}
-	if allocated > maxAllocated {
-		t.Errorf("a reload allocated %d bytes per pool, want at most %d", allocated, maxAllocated)
-	}
-	// Other goroutines use the previous configuration for a moment after a reload.
+	lb.storage.Settle(t.Context())
+	// The monitor holds the previous snapshot until its next tick.
 	waittest.Until(t, func() string {
-		heap, _ := heapStats()
-		live := (heap - empty) / pools
+		live := (liveBytes() - empty) / pools
 		if live > maxLive {
 			return fmt.Sprintf("the heap holds %d bytes per pool, want at most %d", live, maxLive)
 		}
-		t.Logf("per pool: %d bytes live, %d bytes allocated by a reload", live, allocated)
+		t.Logf("%d bytes per pool are live", live)
+		return ""
+	})
+}
+
+func TestAllocationsOfAReloadAreWithinBudget(t *testing.T) {
+	if budgettest.RaceEnabled {
+		t.Skip("the race detector changes allocations")
+	}
+	t.Parallel()
+	if budgettest.Delegate(t) {
+		return
+	}
+	const pools, maxAllocated = 300, 42_000
+	lb := start(t, manyPools(pools, 80), testOptions{})
+	port := 80
+	least := uint64(math.MaxUint64)
+	// Periodic tasks allocate too, so reload until none has interfered.
+	waittest.Until(t, func() string {
+		port++
+		lb.write(manyPools(pools, port))
+		lb.storage.Settle(t.Context())
+		collectGarbage()
+		var before, after runtime.MemStats
+		runtime.ReadMemStats(&before)
+		lb.mustReload()
+		runtime.ReadMemStats(&after)
+		least = min(least, (after.TotalAlloc-before.TotalAlloc)/pools)
+		if least > maxAllocated {
+			return fmt.Sprintf("a reload allocates %d bytes per pool, want at most %d", least, maxAllocated)
+		}
+		t.Logf("a reload allocates %d bytes per pool", least)
 		return ""
 	})
 }
