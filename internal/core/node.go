@@ -145,9 +145,6 @@ func (h Health) String() string {
 	return [...]string{"checking", "healthy", "degraded", "unhealthy"}[h]
 }
 
-// Verdict returns the name of the state in the transcripts of package health.
-func (h Health) Verdict() string { return [...]string{"unproven", "well", "ailing", "dead"}[h] }
-
 // AdminState is a node's admin state, as set by operators and the leader. It is derived from the holds
 // and the roster, and is never stored.
 type AdminState uint8

@@ -113,11 +113,10 @@ func TestOnlyLinkLocalAndMetadataAddressesAreForbidden(t *testing.T) {
 	}
 }
 
-func TestEveryVerdictHasStableNameAndHealthTerm(t *testing.T) {
-	for v, want := range map[core.Health][2]string{core.Checking: {"unproven", "checking"}, core.Healthy: {"well", "healthy"},
-		core.Degraded: {"ailing", "degraded"}, core.Unhealthy: {"dead", "unhealthy"}} {
-		if v.Verdict() != want[0] || v.String() != want[1] {
-			t.Errorf("Verdict = %q and String = %q, want %q", v.Verdict(), v.String(), want)
+func TestEveryHealthHasAStableName(t *testing.T) {
+	for health, want := range map[core.Health]string{core.Checking: "checking", core.Healthy: "healthy", core.Degraded: "degraded", core.Unhealthy: "unhealthy"} {
+		if got := health.String(); got != want {
+			t.Errorf("String = %q, want %q", got, want)
 		}
 	}
 }

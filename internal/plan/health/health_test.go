@@ -150,7 +150,7 @@ func event(n *health.Node, cfg *core.HealthSettings, line string) (string, error
 	default:
 		return "", fmt.Errorf("unknown event %q", what)
 	}
-	state := fmt.Sprintf("%s %d", n.State.Verdict(), n.Share(cfg, now))
+	state := fmt.Sprintf("%s %d", n.State, n.Share(cfg, now))
 	if n.Since != 0 {
 		state += fmt.Sprintf(" since %v", time.Duration(n.Since-start))
 	}
