@@ -78,3 +78,6 @@ func needsEvidence(p *core.PoolView, n *core.NodeView, now mono.Time) bool {
 
 // AwaitsOwnNode reports whether the request waits to try the node of its session or room again.
 func (r *Request) AwaitsOwnNode() bool { return r.own == awaitsSilent || r.own == refused }
+
+// AwaitsSilentNode is like AwaitsOwnNode, but false if the node has refused the request.
+func (r *Request) AwaitsSilentNode() bool { return r.own == awaitsSilent }

@@ -21,6 +21,9 @@ func TestSessionOutlastsARestartOfItsNode(t *testing.T) {
 		s.pool.Seal()
 		s.wantVisit(cookie, node)
 		s.begin(cookie)
+		s.now = s.now.Add(2 * SessionWait) // as in a long poll
+		s.x.End(core.StageHead, core.FaultReset, nil, s.now)
+		s.choose()
 		for range 4 {
 			if step, r := s.x.End(core.StageConnect, core.FaultRefused, nil, s.now), s.choose(); step != core.StepRetry || !r.Parks() {
 				t.Fatalf("after a refused connection: step %v and obstacle %v, want the request to wait", step, r)
