@@ -93,17 +93,13 @@ func (l *loop) readLate(node *conn) {
 	}
 }
 
-// checkLate ends the wait for a node that has timed out or is unhealthy.
+// checkLate ends the wait for a node that has timed out. An unhealthy node gets the same time, because it may stop its work when
+// the connection closes.
 func (l *loop) checkLate(node *conn) {
-	ex := node.exchange
-	switch r := node.lateResponse(); {
-	case l.horizon.at >= r.deadline:
+	if deadline := node.lateResponse().deadline; l.horizon.at >= deadline {
 		l.endLate(node, 0, core.FaultTimeout)
-	case ex.IsWorthWaiting(&r.attempt, l.engine.opts.Snapshot.Load()):
-		l.arm(node, max(1, min(firstAckCheck, r.deadline.Sub(l.now))))
-	default:
-		ex.GiveUpLate(&r.attempt)
-		l.closeLate(node)
+	} else {
+		l.arm(node, max(1, min(firstAckCheck, deadline.Sub(l.now))))
 	}
 }
 

@@ -123,10 +123,6 @@ func TestWaitForAHungNodeEnds(t *testing.T) {
 	}{
 		"at the head timeout": {func(s *sessionLoop) { s.pass(time.Minute) }, 1},
 		"when it closes":      {func(s *sessionLoop) { s.node(0).receiveEOF() }, 1},
-		"when it is unhealthy": {func(s *sessionLoop) {
-			s.editNodes(func(nodes []core.NodeView) { nodes[0].Health = core.Unhealthy })
-			s.pass(1250 * time.Millisecond)
-		}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := newCachesLoop(t, nil)
@@ -141,6 +137,17 @@ func TestWaitForAHungNodeEnds(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestUnhealthyNodeMayFinishItsWork(t *testing.T) {
+	s := newCachesLoop(t, nil)
+	s.editNodes(func(nodes []core.NodeView) { nodes[0].Health = core.Unhealthy })
+	client := s.client(1<<20, purgeRequest)
+	s.respond(0, 200)
+	s.respond(1, 200)
+	s.pass(10 * time.Second)
+	s.respond(2, 200)
+	s.expectReply(client, 200, 0)
 }
 
 func TestHungHTTP2NodeDoesNotHoldUpAPurge(t *testing.T) {
