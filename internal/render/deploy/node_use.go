@@ -98,8 +98,8 @@ func (f *Files) addressesOf(ctx context.Context, node *core.NodeStatus) map[neti
 // tcpEstablished is the number of that state in /proc/net/tcp.
 const tcpEstablished = 1
 
-// findConnections returns the inodes of the established connections of the programs to some addresses. Without /proc, it finds none.
-func findConnections(to map[netip.AddrPort]bool, programs []*target) map[uint64]bool {
+// findConnections returns the established connections of the programs to some addresses, by inode. Without /proc, it finds none.
+func findConnections(to map[netip.AddrPort]bool, programs []*target) map[uint64]netip.AddrPort {
 	proc, err := procfs.NewDefaultFS()
 	if err != nil {
 		return nil
@@ -109,17 +109,18 @@ func findConnections(to map[netip.AddrPort]bool, programs []*target) map[uint64]
 	//lint:ignore SA1019 As above.
 	v6, _ := proc.NetTCP6() // fails if IPv6 is off
 	var owners *socketOwners
-	found := map[uint64]bool{}
+	found := map[uint64]netip.AddrPort{}
 	for _, c := range slices.Concat(v4, v6) {
 		ip, _ := netip.AddrFromSlice(c.RemAddr)
-		if c.St != tcpEstablished || !to[netip.AddrPortFrom(ip.Unmap(), uint16(c.RemPort))] {
+		peer := netip.AddrPortFrom(ip.Unmap(), uint16(c.RemPort))
+		if c.St != tcpEstablished || !to[peer] {
 			continue
 		}
 		if owners == nil {
 			owners = findOwners(proc, programs)
 		}
 		if owners.mayOwn(c.Inode, c.UID) {
-			found[c.Inode] = true
+			found[c.Inode] = peer
 		}
 	}
 	return found

@@ -61,14 +61,40 @@ func (f *Files) watchDrains(ctx context.Context) {
 	}
 }
 
+// sampleDrains takes one sample for all drains whose wait is not over. That reads all sockets of the machine.
 func (f *Files) sampleDrains(ctx context.Context, now time.Time) {
-	before := *f.drains.Load()
 	drains := map[nodeKey]drain{}
 	defer f.drains.Store(&drains)
-	if !slices.ContainsFunc(*f.targets.Load(), (*target).isHAProxy) {
+	programs := slices.DeleteFunc(slices.Clone(*f.targets.Load()), func(t *target) bool { return !t.isHAProxy() })
+	if len(programs) == 0 {
 		return
 	}
 	cfg := f.o.Config()
+	waiting := f.findDrains(ctx, cfg, drains, now)
+	if len(waiting) == 0 {
+		return
+	}
+	all := map[netip.AddrPort]bool{}
+	for _, addresses := range waiting {
+		maps.Copy(all, addresses)
+	}
+	connections := findConnections(all, programs)
+	ages := requestAges(ctx, cfg)
+	for key, addresses := range waiting {
+		sockets := map[uint64]bool{}
+		for inode, peer := range connections {
+			if addresses[peer] {
+				sockets[inode] = true
+			}
+		}
+		drains[key] = drains[key].after(now, sockets, lastRequest(ages, addresses, now))
+	}
+}
+
+// findDrains fills drains with the current drains. It returns the addresses of the nodes whose wait is not over.
+func (f *Files) findDrains(ctx context.Context, cfg *core.Config, drains map[nodeKey]drain, now time.Time) map[nodeKey]map[netip.AddrPort]bool {
+	before := *f.drains.Load()
+	waiting := map[nodeKey]map[netip.AddrPort]bool{}
 	for _, p := range f.o.Status().Pools {
 		targets, remember := f.sessionTargets(cfg, p.ID)
 		for i := 0; i < len(p.Nodes) && remember > 0; i++ {
@@ -81,10 +107,13 @@ func (f *Files) sampleDrains(ctx context.Context, now time.Time) {
 			if !isKnown || slices.ContainsFunc(targets, func(t *target) bool { return t.mayStartSessions(key) }) {
 				d.lastUse = now
 			}
-			addresses := f.addressesOf(ctx, n)
-			drains[key] = d.after(now, findConnections(addresses, targets), lastRequest(ctx, cfg, addresses, now))
+			drains[key] = d
+			if now.Sub(d.lastUse) < remember+sampleEvery*2 { // two samples may yet find a use from just before the end
+				waiting[key] = f.addressesOf(ctx, n)
+			}
 		}
 	}
+	return waiting
 }
 
 func (t *target) isHAProxy() bool { return t.name == core.HAProxy }
@@ -128,16 +157,21 @@ func (f *Files) sessionsAt(cfg *core.Config, key nodeKey, now time.Time) *core.P
 	return &core.ProxySessions{RememberSeconds: remember.Seconds(), SecondsLeft: left.Seconds()}
 }
 
-// lastRequest returns when HAProxy last sent a request to one of some addresses. The result is zero without a working socket.
-func lastRequest(ctx context.Context, cfg *core.Config, to map[netip.AddrPort]bool, now time.Time) (last time.Time) {
+// requestAges returns the time since HAProxy's last request to each server. It is empty without a working socket.
+func requestAges(ctx context.Context, cfg *core.Config) map[netip.AddrPort]time.Duration {
 	i := slices.IndexFunc(cfg.Render, func(r core.Render) bool { return r.Name == core.HAProxy && r.Socket != "" })
 	if i < 0 {
-		return last
+		return nil
 	}
-	ages := newProgram(cfg.Render[i], os.Geteuid() == 0).requestAges(ctx)
-	maps.DeleteFunc(ages, func(addr netip.AddrPort, _ time.Duration) bool { return !to[addr] })
-	if len(ages) == 0 {
-		return last
+	return newProgram(cfg.Render[i], os.Geteuid() == 0).requestAges(ctx)
+}
+
+// lastRequest returns when HAProxy last sent a request to one of some addresses, or zero.
+func lastRequest(ages map[netip.AddrPort]time.Duration, to map[netip.AddrPort]bool, now time.Time) (last time.Time) {
+	for address := range to {
+		if age, ok := ages[address]; ok && now.Add(-age).After(last) {
+			last = now.Add(-age)
+		}
 	}
-	return now.Add(-slices.Min(slices.Collect(maps.Values(ages))))
+	return last
 }
