@@ -12,7 +12,7 @@ import (
 func TestPublicResponseOfARouteThatInheritsTheCookieStaysPublic(t *testing.T) {
 	t.Parallel()
 	node := newNode(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header()["Cache-Control"] = r.Header["X-Caching"]
+		w.Header()["Cache-Control"] = strings.FieldsFunc(r.Header.Get("X-Caching"), func(c rune) bool { return c == '|' })
 		w.Header()["Set-Cookie"] = r.Header["X-Cookie"]
 	}))
 	file := func(addr string) string {
@@ -45,6 +45,7 @@ pools: { app: { nodes: [ %q ] } }
 			}{
 				{"/static/a.js", []string{"X-Caching", "public, max-age=60"}, "public, max-age=60"},
 				{"/static/a.js", []string{"X-Caching", "max-age=60"}, "max-age=60"},
+				{"/static/a.js", []string{"X-Caching", "max-age=60|public, immutable"}, "max-age=60, public, immutable"},
 				{"/fonts/a.woff", nil, "max-age=600"},
 				{"/static/a.js", nil, ""},
 				{"/static/a.js", []string{"X-Caching", "max-age=0"}, ""},
@@ -55,8 +56,12 @@ pools: { app: { nodes: [ %q ] } }
 				h := responseVia(t, client, "http://"+addr+c.path, c.fields...).Header
 				hasCookie := strings.Contains(strings.Join(h["Set-Cookie"], "\n"), "lb=")
 				caching := strings.Join(h["Cache-Control"], ", ")
-				if hasCookie != (c.public == "") || (!hasCookie && caching != c.public) {
-					t.Errorf("GET %s with %q: Set-Cookie %q, Cache-Control %q; want the cookie, or else Cache-Control %q", c.path, c.fields, h["Set-Cookie"], caching, c.public)
+				isRight := !hasCookie && caching == c.public
+				if c.public == "" {
+					isRight = hasCookie && strings.Contains(caching, "private")
+				}
+				if !isRight {
+					t.Errorf("GET %s with %q: Set-Cookie %q, Cache-Control %q; want the cookie and private, or else only %q", c.path, c.fields, h["Set-Cookie"], caching, c.public)
 				}
 			}
 		})

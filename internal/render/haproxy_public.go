@@ -1,7 +1,7 @@
 package render
 
-// On a route that only inherits the cookie, a public response gets none; see route.IsPublic. HAProxy inserts its cookie and
-// Cache-Control: private after the rules for a response, so the rules that run later take both back.
+// HAProxy inserts its cookie after the rules for a response. The rules in this file run later, and after the header rules, which
+// may set Cache-Control.
 
 import (
 	"slices"
@@ -9,33 +9,22 @@ import (
 	"roost/internal/core"
 )
 
-const (
-	inheritsCookie = "{ var(txn.roost_inherits) -m found }"
-	isPublic       = "{ res.hdr(cache-control) -i -m reg ^(public$|(max-age|s-maxage)=.*[1-9]) } !{ res.hdr(cache-control) -i -m beg private no-store }"
-)
-
-// markInheritedCookie writes the rule that marks the requests of a route, which meet the given condition.
-func (h *haproxy) markInheritedCookie(r *core.Route, condition string) {
-	if r.InheritsCookie {
-		h.inheritingPools[int(r.Pool)] = true
-		h.line("\thttp-request set-var(txn.roost_inherits) bool(1) if %s", condition)
-	}
-}
-
-// restorePublicCaching writes the rules of a backend that give a public response its own Cache-Control back.
-func (h *haproxy) restorePublicCaching(pool int) {
-	if !h.inheritingPools[pool] {
+// keepCookieFromCaches writes the rules of a frontend that make a response with the cookie private. On a route that only inherits
+// the cookie, a public response loses the cookie instead; see route.IsPublic.
+func (h *haproxy) keepCookieFromCaches(l *core.Listener) {
+	const (
+		hasCookie      = "{ res.fhdr(set-cookie) -m reg ^[^=]+=" + cookieValues + "; }"
+		hasOtherCookie = "{ res.fhdr_cnt(set-cookie) gt 1 }"
+		allowsCaching  = "{ res.hdr(cache-control) -i -m reg ^(public$|(max-age|s-maxage)=.*[1-9]) }"
+		isPrivate      = "{ res.hdr(cache-control) -i -m beg private no-store }"
+	)
+	if !slices.ContainsFunc(l.Routes, func(r *core.Route) bool { return r.Reply == nil && h.cookieRoute(int(r.Pool)) != nil }) {
 		return
 	}
-	h.line("\thttp-response set-var(txn.roost_caching) res.fhdr(cache-control) if %s %s !{ res.fhdr(set-cookie) -m found }", inheritsCookie, isPublic)
-	h.line("\thttp-after-response set-header Cache-Control %%[var(txn.roost_caching)] if { var(txn.roost_caching) -m found }")
-}
-
-// removePublicCookie writes the rule of a frontend that removes the cookie. It must follow the header rules, which may set Cache-Control.
-func (h *haproxy) removePublicCookie(l *core.Listener) {
-	if !slices.ContainsFunc(l.Routes, func(r *core.Route) bool { return r.InheritsCookie }) {
-		return
+	for i, r := range l.Routes {
+		if r.InheritsCookie {
+			h.line("\thttp-after-response del-header Set-Cookie if%s %s !%s %s !%s", routedTo(i+1), hasCookie, hasOtherCookie, allowsCaching, isPrivate)
+		}
 	}
-	h.line("\thttp-after-response del-header Set-Cookie if %s %s { res.fhdr_cnt(set-cookie) eq 1 } { res.fhdr(set-cookie) -m reg ^[^=]+=%s; }",
-		inheritsCookie, isPublic, cookieValues)
+	h.line("\thttp-after-response add-header Cache-Control private if %s !%s", hasCookie, isPrivate)
 }

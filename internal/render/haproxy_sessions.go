@@ -97,7 +97,7 @@ func (h *haproxy) insertCookie(p *core.Pool, r *core.Route) {
 	if p.Settings.PoolCookie != 0 {
 		h.note("\t", "pool %s: another pool overwrites the cookie %s; give each its own name", p.ID, name)
 	}
-	h.line("\tcookie %s insert preserve nocache", name)
+	h.line("\tcookie %s insert preserve", name)
 	h.line("\tacl names_node var(txn.roost_key) -m reg ^%s$", cookieValues)
 	h.line("\tignore-persist unless names_node || { var(txn.roost_new) -m found }")
 	// All sessions of a node have the same value. Hashed, they would all fail over to one node.
