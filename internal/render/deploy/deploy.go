@@ -65,7 +65,6 @@ func New(o Options) *Files {
 func (f *Files) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
-	running.Go(func() { f.watchDrains(ctx) })
 	for {
 		select {
 		case <-f.configured:
@@ -89,6 +88,9 @@ func (f *Files) follow(ctx context.Context, running *sync.WaitGroup, wanted []co
 		t := newTarget(&f.o, r)
 		now = append(now, t)
 		running.Go(func() { t.run(ctx) })
+		if t.isHAProxy() {
+			running.Go(func() { f.watchDrains(ctx, t.stop) })
+		}
 	}
 	for _, t := range before {
 		if !slices.Contains(now, t) {

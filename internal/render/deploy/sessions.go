@@ -45,15 +45,17 @@ func (d drain) after(now time.Time, sockets map[uint64]bool, lastRequest time.Ti
 	return next
 }
 
-// watchDrains samples the draining nodes until ctx is done or Stop is called.
-func (f *Files) watchDrains(ctx context.Context) {
+// watchDrains samples the draining nodes until ctx is done or stop is closed. It runs only beside a file for HAProxy, so that
+// other balancers do not wake up for it.
+func (f *Files) watchDrains(ctx context.Context, stop <-chan struct{}) {
+	f.drains.Store(new(map[nodeKey]drain)) // the samples of an earlier file may be old
 	tick := time.NewTicker(sampleEvery)
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
 			f.sampleDrains(ctx, time.Now())
-		case <-f.stop:
+		case <-stop:
 			return
 		case <-ctx.Done():
 			return
@@ -66,9 +68,6 @@ func (f *Files) sampleDrains(ctx context.Context, now time.Time) {
 	drains := map[nodeKey]drain{}
 	defer f.drains.Store(&drains)
 	programs := slices.DeleteFunc(slices.Clone(*f.targets.Load()), func(t *target) bool { return !t.isHAProxy() })
-	if len(programs) == 0 {
-		return
-	}
 	cfg := f.o.Config()
 	waiting := f.findDrains(ctx, cfg, drains, now)
 	if len(waiting) == 0 {
