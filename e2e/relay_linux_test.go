@@ -40,6 +40,8 @@ pools:
     limits: { head_timeout: 1s, connect_timeout: 1s }
     retry: { on_timeout: true }
   fn:
+    keeps: sessions
+    new_keys: by_table
     nodes: [ n1=10.77.0.4:80, n2=10.77.0.5:80, n3=10.77.0.6:80 ]
     health: { interval: 500ms, timeout: 300ms, slow_start: 0s }
     limits: { head_timeout: 1s, connect_timeout: 1s }

@@ -42,7 +42,7 @@ routes:
   - { match: { path: "/rooms/**" }, key: "{path[1]}", pool: rooms }
   - { key: "query:ms", on_missing_key: balance, pool: fn }
 pools:
-  fn: { nodes: [ "n1=N1", "n2=N2" ], homes: 1, limits: { idle_timeout: NUMBERs } }
+  fn: { keeps: sessions, nodes: [ "n1=N1", "n2=N2" ], homes: 1, limits: { idle_timeout: NUMBERs } }
   rooms: { keeps: sessions, nodes: [ "n3=N3" ] }`,
 		// The pool of the WebSockets is gone, and only one node is left.
 		`listeners: { web: { address: "WEB", http2: false } }

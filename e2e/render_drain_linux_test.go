@@ -86,7 +86,11 @@ func TestDrainBehindHAProxyOutlastsReloadAndUpgradeAndEndsAtItsDeadline(t *testi
 	f := startDrainSite(t, "haproxy", "keeps: sessions", false)
 	f.must(t, "nodes", "drain", "a")
 	for _, command := range []string{"status", "reload", "upgrade"} {
-		f.must(t, command)
+		if command == "upgrade" {
+			f.upgrade(t)
+		} else {
+			f.must(t, command)
+		}
 		f.awaitFileFor(t, "a")
 		_, stderr, code := f.roost(t, "nodes", "drain", "a", "--wait", "--timeout", "2s")
 		if want := "waiting for " + waitsForSessions + ", until the node has been unused for 30m"; code != 3 || !strings.Contains(stderr, want) {

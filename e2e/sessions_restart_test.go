@@ -72,17 +72,20 @@ func TestSessionSurvivesARestartOfItsNodeAndLeavesAfterACrash(t *testing.T) {
 			restarted := newRestartableNode(t, "n1")
 			url := c.start(t, fmt.Sprintf("routes: [ { %s } ]\npools: { app: { nodes: %q } }\n", c.route, nodeList(restarted.addr, newNode(t, echoWithLogin("n2")))))
 			var visitors []*http.Client
-			waittest.Until(t, func() string {
-				client := newClient(t, false)
-				client.Jar, _ = cookiejar.New(nil) // fails only for options
-				if login, _ := get(t, client, url+"/login"); login.Header.Get("Node") == restarted.name {
+			addVisitor := func() {
+				waittest.Until(t, func() string {
+					client := newClient(t, false)
+					client.Jar, _ = cookiejar.New(nil) // fails only for options
+					if login, _ := get(t, client, url+"/app/login"); login.Header.Get("Node") != restarted.name {
+						return "no new session has begun on n1"
+					}
 					visitors = append(visitors, client)
-				}
-				if len(visitors) < 8 {
-					return "fewer than 8 sessions have begun on n1"
-				}
-				return ""
-			})
+					return ""
+				})
+			}
+			for range 8 {
+				addVisitor()
+			}
 			wantAll := func(when string, got []string, want string) {
 				t.Helper()
 				for i := range got {
@@ -99,6 +102,7 @@ func TestSessionSurvivesARestartOfItsNodeAndLeavesAfterACrash(t *testing.T) {
 			wantAll("during the restart", wait(), "n1")
 			wantAll("after the restart", clickTogether(visitors, url+"/page")(), "n1")
 
+			addVisitor() // shows that the node is in service again
 			restarted.server.Close()
 			crashedAt := time.Now()
 			wantAll("after the crash", clickTogether(visitors, url+"/page")(), "n2")

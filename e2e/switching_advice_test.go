@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -60,9 +61,13 @@ func TestSwitchingAdviceGivesTheSameAffinity(t *testing.T) {
 		{"none", "host path room page tenant sid client", "least_conn, balance leastconn"}, // any two requests may differ
 	} {
 		t.Run(c.parts, func(t *testing.T) {
+			keeps := ""
+			if slices.Contains([]string{"tenant", "room", "client"}, c.parts) { // these keys imply no kind
+				keeps = "keeps: sessions, "
+			}
 			config := func(addr, key string) string {
-				return fmt.Sprintf("listeners: { web: { address: %q, trusted_proxies: 127.0.0.1 } }\nroutes: [ { key: %q } ]\npools: { app: { nodes: %q } }\n",
-					addr, key, nodeList(nodes...))
+				return fmt.Sprintf("listeners: { web: { address: %q, trusted_proxies: 127.0.0.1 } }\nroutes: [ { key: %q } ]\npools: { app: { %snodes: %q } }\n",
+					addr, key, keeps, nodeList(nodes...))
 			}
 			compare := func(proxy, addr string) {
 				if got := decidingParts(t, addr); got != c.parts {
@@ -99,7 +104,7 @@ func TestURLInTemplatesYieldsToACaptureOfThatName(t *testing.T) {
 	config := func(addr, match string) string {
 		return fmt.Sprintf(`listeners: { web: { address: %q } }
 routes: [ { key: "{url}", request_headers: { X-URL: "{url}" }, %s } ]
-pools: { app: { nodes: %q } }
+pools: { app: { keeps: cache, nodes: %q } }
 `, addr, match, node)
 	}
 	const target = "/a/b?x=%41+1&y"

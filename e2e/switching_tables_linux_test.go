@@ -183,7 +183,7 @@ func TestSwitchingBehindTraefikAddsAffinityByHeaderAndPath(t *testing.T) {
 			t.Errorf("%s does not advise %s", switchingPage, key)
 		}
 		b := serveConfig(t, 1, "admin: { listen: ADMIN }\n"+switchingRecipe(t, "Caches", "yaml",
-			"key: url", key, "127.0.0.1:8080", "127.0.0.1:0", "10.0.0.11:80", nodes[0], "10.0.0.12:80", nodes[1]))
+			"key: url", key, "app: { nodes", "app: { keeps: sessions, nodes", "127.0.0.1:8080", "127.0.0.1:0", "10.0.0.11:80", nodes[0], "10.0.0.12:80", nodes[1]))
 		addr := startTraefik(t, "", b.addr)
 		client := newClient(t, false)
 		for _, part := range []string{"tenant", "room", "message"} {
