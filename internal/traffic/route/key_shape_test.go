@@ -33,7 +33,7 @@ func TestFindMismatchReportsOnlyKeysThatNoRequestCanHave(t *testing.T) {
 		{`key: "path[0]", on_missing_key: client_ip`, "10.0.0.1", none},
 		{`key: none`, "acme", ""},
 	} {
-		text := fmt.Sprintf(`{ routes: [ { %s } ], pools: { app: { nodes: [ "10.0.0.1:80" ] } } }`, c.route)
+		text := fmt.Sprintf(`{ routes: [ { %s } ], pools: { app: { keeps: cache, nodes: [ "10.0.0.1:80" ] } } }`, c.route)
 		cfg, found := config.Parse("roost.yaml", []byte(text))
 		if cfg == nil {
 			t.Fatalf("%s: %v", c.route, found)
