@@ -36,4 +36,4 @@ pools:
       - { name: b2, address: 10.0.1.2, public: b2.example.com }
       - { name: b3, address: 10.0.1.3, public: b3.example.com, ports: { web: 8081 } }
     health: { probe: mqtt, port: mqtt }
-    moves: { rate: 500/s, every: 5m }
+    moves: { rate: 500/s }

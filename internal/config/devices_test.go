@@ -84,21 +84,46 @@ pools:
 func TestOnlyExplicitRateLimitsNewConnections(t *testing.T) {
 	const grace, day = 30 * time.Second, 24 * time.Hour
 	w := testSystem(t)
-	usual := core.MoveSettings{Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: day}
+	usual := core.MoveSettings{Rate: 500, WhenRequired: true, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: day}
 	for pool, want := range map[string]core.MoveSettings{
 		"":             {},
 		"keeps: rooms": usual,
 		"keeps: rooms, strict: true, moves: false":                                   {},
 		"keeps: rooms, strict: true, service: s":                                     {},
 		"keeps: rooms, strict: true, service: s, moves: {}":                          usual,
-		"keeps: rooms, strict: true, moves: { every: off, per_minute: 5 % }":         {Rate: 500, PerMinute: 5, Grace: grace, Remember: day},
-		"keeps: rooms, strict: true, moves: { rate: 500 }":                           {Rate: 500, LimitsNew: true, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: day},
+		"keeps: rooms, strict: true, moves: { every: off, per_minute: 5 % }":         {Rate: 500, WhenRequired: true, PerMinute: 5, Grace: grace, Remember: day},
+		"keeps: rooms, strict: true, moves: { rate: 500 }":                           {Rate: 500, LimitsNew: true, WhenRequired: true, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: day},
 		"keeps: rooms, strict: true, moves: when_required":                           {Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: 24 * time.Hour, WhenRequired: true},
 		"keeps: rooms, strict: true, moves: when_idle":                               {Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: time.Minute, WhenIdle: true},
 		"keeps: rooms, strict: true, moves: When-Idle":                               {Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Grace: grace, Remember: time.Minute, WhenIdle: true},
 		"keeps: rooms, strict: true, moves: { when: idle, grace: 0s, remember: 1h }": {Rate: 500, Every: 5 * time.Minute, PerMinute: 25, Remember: time.Hour, WhenIdle: true},
 	} {
 		if got := readTwice(t, w, "services: { s: { command: x, port: 3000 } }\npools: { p: { "+pool+" } }").Pools[0].Settings.Moves; got != want {
+			t.Errorf("pool { %s }: moves = %+v, want %+v", pool, got, want)
+		}
+	}
+}
+
+func TestIndependentBrokersHaveLongerDefaults(t *testing.T) {
+	const day = 24 * time.Hour
+	type defaults struct {
+		rebalances, onDisk bool
+		grace, remember    time.Duration
+	}
+	w := testSystem(t)
+	for pool, want := range map[string]defaults{
+		"health: { probe: mqtt }":                                     {false, true, 5 * time.Minute, 30 * day},
+		"health: { probe: mqtt }, moves: when_required":               {false, true, 5 * time.Minute, 30 * day},
+		"health: { probe: mqtt }, moves: { grace: 30s }":              {false, true, 30 * time.Second, 30 * day},
+		"health: { probe: mqtt }, moves: { remember: 1h }":            {false, true, 5 * time.Minute, time.Hour},
+		"health: { probe: mqtt }, moves: { grace: 0s }":               {false, false, 0, day},
+		"health: { probe: mqtt }, moves: when_needed":                 {true, false, 30 * time.Second, day},
+		"health: { probe: mqtt }, moves: { when: needed, every: 1m }": {true, false, 30 * time.Second, day},
+		"health: { probe: mqtt }, moves: when_idle":                   {false, false, 30 * time.Second, time.Minute},
+		"health: { probe: tcp }":                                      {false, false, 30 * time.Second, day},
+	} {
+		m := readTwice(t, w, "pools: { p: { keeps: rooms, "+pool+" } }").Pools[0].Settings.Moves
+		if got := (defaults{m.Rebalances(), m.OnDisk, m.Grace, m.Remember}); got != want {
 			t.Errorf("pool { %s }: moves = %+v, want %+v", pool, got, want)
 		}
 	}

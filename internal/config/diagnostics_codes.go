@@ -27,7 +27,7 @@ const (
 	CodePort          Code = "port_used"      // two listeners use the same address, including the admin and gossip listeners
 	CodeForbidden     Code = "forbidden"      // an address, method or protocol is not allowed in this setting
 	CodeFile          Code = "file"           // a file, such as a certificate or key, cannot be read or used
-	CodeConflict      Code = "conflict"       // two settings conflict
+	CodeConflict      Code = "conflict"       // two settings conflict; a warning if one of them merely has no effect
 	CodeLoop          Code = "loop"           // a node is one of the balancer's own listeners, and requests would return to it; a warning if there are other nodes
 	CodeKeeps         Code = "keeps"          // a pool lacks keeps, or a key or setting does not suit what it keeps
 	CodeOpenRoute     Code = "open_route"     // warning: a route sends the requests of any client to all nodes

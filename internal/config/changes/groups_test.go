@@ -37,7 +37,7 @@ pools:
 		{"when: move", "when: start", "→ ask http://cb/a .* at the start", true},
 		{"lb:1", "lb:2", "balancer lb:1 → lb:2", false},
 		{"keeps: rooms", "keeps: rooms, strict: true", "strict false → true", true},
-		{"{}", "when_required", "moves default → ", true},
+		{"{}", "when_needed", "moves default → ", true},
 		{"{}", "{ rate: 500/s }", "moves default → rate 500/s", true},
 		{"10.0.0.5", "10.0.0.6", "source", false},
 		{"web: 80", "web: 82", "ports .*web=82", true},
