@@ -19,6 +19,7 @@ type followedPool struct {
 // connections. On error, moves are paused, because they would follow a stale table.
 func (f *followedPool) place(view *core.PoolView, p *Placement, tables Tables) error {
 	view.Pace = core.Pace{Rate: p.Rate, Paused: p.Paused}
+	view.Tentative = nil // only the process that has seen the change could end it
 	view.Minority = p.Minority
 	view.AwaitsMajority = p.AwaitsMajority
 	view.Settings.Moves.Rate = p.PoolRate

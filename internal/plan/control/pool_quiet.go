@@ -129,7 +129,7 @@ func (w *World) QuietUntil() mono.Time {
 // groupsRest reports whether ticks would change neither the groups of p nor their pace.
 func (w *World) groupsRest(p *pool) bool {
 	published := &w.cluster.peers[w.cluster.self.ID].groups
-	return p.mover.rests && !p.view.Pace.Paused && !published.has(p.conf.ID)
+	return p.mover.rests && !p.view.Pace.Paused && p.view.Tentative == nil && !published.has(p.conf.ID)
 }
 
 // isQuietPool reports whether ticks would not change p.

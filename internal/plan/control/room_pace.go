@@ -19,12 +19,13 @@ const (
 	standbyPart = 20
 )
 
-// checkPace marks the view for an urgent update if its Pace or Minority is out of date.
+// checkPace marks the view for an urgent update if its Pace, Minority or Tentative is out of date.
 func (w *World) checkPace(now mono.Time, p *pool) {
 	if p.view.Pace.Paused {
 		p.mover.pausedAt = now
 	}
-	p.urgent = p.urgent || p.view.Pace != w.pace(now, p) || p.view.Minority != w.inMinority(now, p)
+	isStale := p.view.Pace != w.pace(now, p) || p.view.Minority != w.inMinority(now, p) || p.view.Tentative != p.tentative(now)
+	p.urgent = p.urgent || isStale
 }
 
 // pace returns this balancer's share of a pool's move rate, and whether moves are paused.

@@ -38,3 +38,25 @@ func TestRequestOfARoomTriesItsOwnerOrWaits(t *testing.T) {
 		})
 	}
 }
+
+func TestClientsOfATentativeSlotWaitAndItsConnectionsStay(t *testing.T) {
+	p := pool(t, owned, 1, 1)
+	k := key("room")
+	o := order(p, k)
+	hash := pick.HashOf(p, k)
+	slots := core.SlotSet{SlotBits: p.Table.SlotBits}
+	slots.Add(p.Table.SlotOf(hash))
+	p.Tentative = &core.Tentative{Changes: []core.SlotSet{slots}}
+	refused(t, p, k, &pick.Request{}, core.OwnerTentative)
+	if _, urgency := pick.Stray(p, hash, o[1]); urgency != pick.MoveLater {
+		t.Errorf("a connection at the previous owner has the urgency %v, want MoveLater", urgency)
+	}
+	other := key("another room")
+	begin(t, p, other, &pick.Request{}, order(p, other)[0], core.WhyHome)
+
+	p.Tentative = nil
+	begin(t, p, k, &pick.Request{}, o[0], core.WhyHome)
+	if _, urgency := pick.Stray(p, hash, o[1]); urgency != pick.MovePaced {
+		t.Errorf("afterwards, that connection has the urgency %v, want MovePaced", urgency)
+	}
+}

@@ -22,7 +22,7 @@ func Stray(p *core.PoolView, k core.KeyHash, at core.NodeRef) (owner core.NodeRe
 	if p.Liveness.IsDead(at) {
 		return owner, MoveNow
 	}
-	if p.Pace.Paused || p.Minority || !p.Nodes[owner].Reachable {
+	if p.Pace.Paused || p.Minority || !p.Nodes[owner].Reachable || p.IsTentative(k) {
 		return owner, MoveLater
 	}
 	return owner, MovePaced

@@ -1,6 +1,7 @@
 package moves
 
 import (
+	"cmp"
 	"slices"
 
 	"roost/internal/core"
@@ -33,6 +34,7 @@ func (p *Planner) Keep(next *core.Table) Step {
 	}
 	halvings := next.SlotBits - t.SlotBits
 	p.eachOccupied(dead, func(u *unit, n *node) {
+		n = cmp.Or(p.firstOwner(u), n)
 		mayLoseThemToo := next == t && n.Absent
 		if mayLoseThemToo {
 			return

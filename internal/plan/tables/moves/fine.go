@@ -70,7 +70,7 @@ func (p *Planner) stepEvery() time.Duration {
 // last call. To save CPU time, a large table that has not changed is observed only twice per step.
 func (p *Planner) Pauses(last, now mono.Time, t *core.Table) bool {
 	pause := int64(p.stepEvery() / 2)
-	return pause > int64(StepEvery) && t == p.pool.Table && int64(now)/pause == int64(last)/pause
+	return pause > int64(StepEvery) && t == p.pool.Table && len(p.changes) == 0 && int64(now)/pause == int64(last)/pause
 }
 
 // slotCounts returns the connections of each slot. If the table has more slots than a census, the

@@ -94,6 +94,8 @@ type History struct {
 	SlotBits  uint8        `json:"SlotBits"`
 	Idle      []IdleRanges `json:"Idle,omitempty"`
 	Displaced []Displaced  `json:"Displaced,omitempty"`
+	// Filled lists the independent brokers that have got their share of the groups (fill.go).
+	Filled []core.NodeID `json:"Filled,omitempty"`
 }
 
 // IdleRanges holds key ranges that have been idle for about the same time. It uses a duration
@@ -146,7 +148,7 @@ func (p *Planner) History(now mono.Time) (History, bool) {
 	if len(p.seen) == 0 {
 		return History{}, false
 	}
-	h := History{Pool: t.Pool, Hash: t.Hash.Sum(nil), SlotBits: t.SlotBits}
+	h := History{Pool: t.Pool, Hash: t.Hash.Sum(nil), SlotBits: t.SlotBits, Filled: p.filledNodes()}
 	byAge := map[time.Duration]core.KeyRanges{}
 	for _, s := range p.seen {
 		age := now.Sub(s.at) / p.ageStep() * p.ageStep()
@@ -195,7 +197,9 @@ func (p *Planner) Restore(h History) {
 		if listed := p.listedOwner(u); listed != nil && listed != owner {
 			p.noteHome(u, listed, owner, Failure)
 		}
+		u.appearedAt = 0
 	})
+	p.resumeFilling(h.Filled)
 	p.Observe(p.now, p.pool)
 }
 

@@ -7,7 +7,7 @@ import (
 	"roost/internal/core"
 )
 
-// A node that is short of memory sheds groups:
+// A node that is short of memory sheds groups, with MoveSettings.WhenRequired only during a rebalance:
 //
 //  1. Above relieveAbove, it owes the part of its connections that would bring it down to relieveTo. That assumes
 //     that connections account for all of the memory, which errs toward moving too few. It owes more only once its
@@ -24,7 +24,7 @@ const (
 	fullUntil    = 0.70
 	fullFrom     = 0.75 // the node gets no new groups
 	relieveTo    = 0.80
-	relieveAbove = 0.85 // the node sheds groups
+	relieveAbove = core.ShedsAbove
 	urgentAbove  = 0.95 // it sheds despite the per-minute limit and cooldowns, even to full nodes
 
 	// memoryLag is how long a move takes to show in the nodes' memory reports.
@@ -52,13 +52,14 @@ func (p *Planner) observeMemory(n *node) {
 	n.short = n.Memory >= fullFrom || (n.short && n.Memory >= fullUntil)
 }
 
-func (p *Planner) relieve(from *node) {
+// relieve moves groups off a node that owes connections. It reports whether further moves only wait for a limit.
+func (p *Planner) relieve(from *node) (pending bool) {
 	p.updateDebt(from)
 	urgent := from.Memory > urgentAbove
 	spareSleepers := from.mixed < len(from.units)*3/4
 	for i := 0; i < len(from.units) && from.owed > 0; {
 		if !urgent && p.capped() {
-			return
+			return true
 		}
 		u := from.units[i]
 		justShed := u.shed && p.inCooldown(u)
@@ -69,12 +70,13 @@ func (p *Planner) relieve(from *node) {
 		}
 		to := p.reliefTarget(u, from, urgent)
 		if to == nil || !p.hasCredit(to, u) {
-			return
+			return to != nil
 		}
 		p.charge(p.move(from, i, to))
 		from.owed -= u.size
 		from.relieved = p.now
 	}
+	return false
 }
 
 // updateDebt sets the number of connections that a node must shed to get down to relieveTo. A new debt waits until the

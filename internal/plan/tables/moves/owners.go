@@ -19,6 +19,7 @@ func (p *Planner) assignUnits() {
 		n.pinned = 0
 		n.groups = 0
 		n.pins = 0
+		n.ownGroups = 0
 		n.displaced = 0
 		n.returning = 0
 	}
@@ -59,6 +60,11 @@ func (p *Planner) addToTotals(u *unit, n *node) {
 	if u.home != nil {
 		u.home.displaced++
 	}
+	if u.home != nil && u.home.weight > 0 {
+		u.home.ownGroups++
+	} else {
+		n.ownGroups++
+	}
 }
 
 // observeOwner records a change of owner. That includes moves caused by a node failure or made by
@@ -66,7 +72,11 @@ func (p *Planner) addToTotals(u *unit, n *node) {
 func (p *Planner) observeOwner(u *unit, owner *node) {
 	from := u.owner
 	u.owner = owner
-	if from != nil && from != owner && p.inRoster(from) {
+	if from == nil {
+		u.appearedAt = p.now
+	}
+	hasMoved := from != nil && from != owner && p.inRoster(from)
+	if hasMoved && p.changeOfUnit(u) == nil {
 		cause := p.causeOf(u, from, owner)
 		p.noteLargeMove(u, from, owner, cause)
 		p.noteHome(u, from, owner, cause)

@@ -61,7 +61,7 @@ func (p *Planner) unchangedUntil(now mono.Time) mono.Time {
 
 // isSettled reports whether no short timeout is pending.
 func (p *Planner) isSettled() bool {
-	unsettled := func(n *node) bool { return p.inTransition(n) || n.awaitsMoves() }
+	unsettled := func(n *node) bool { return p.inTransition(n) || p.awaitsMoves(n) }
 	return !p.reconnecting && p.now >= p.nextAt && !slices.ContainsFunc(p.nodes, unsettled)
 }
 
@@ -74,8 +74,9 @@ func (p *Planner) inTransition(n *node) bool {
 }
 
 // awaitsMoves reports whether groups may leave or reach the node as soon as the limits allow.
-func (n *node) awaitsMoves() bool {
-	shedding := len(n.units) > 0 && (n.Draining || n.short)
+func (p *Planner) awaitsMoves(n *node) bool {
+	needsMemory := n.short && !p.pool.Settings.WhenRequired
+	shedding := len(n.units) > 0 && (n.Draining || needsMemory)
 	awaitsShare := n.arrived && n.open()
 	return shedding || awaitsShare || n.returning > 0
 }

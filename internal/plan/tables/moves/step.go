@@ -8,11 +8,13 @@ import (
 
 // A step is built in this order, so that the more urgent moves get the nodes' credit first (pace.go):
 //
-//  1. The groups of dead and closed nodes are recorded at their successors (failure.go).
+//  1. The groups of dead and closed nodes are recorded at their successors (failure.go), and slots that were not
+//     empty after all are taken back (tentative.go).
 //  2. Moved groups that are no longer remembered lose their exceptions.
 //  3. Empty slots go to the nodes that should get new groups (empty.go), and a crowded table grows (crowded.go).
 //     With MoveSettings.WhenIdle, the step ends here.
-//  4. Groups leave the nodes that are draining (drain.go) or short of memory (memory.go).
+//  4. Groups leave the nodes that are draining (drain.go) or short of memory (memory.go). With
+//     MoveSettings.WhenRequired, they leave the latter only during a rebalance.
 //  5. Displaced groups return to their nodes (returns.go).
 //  6. If no return is pending, a rebalance continues (rebalance.go).
 
@@ -50,15 +52,22 @@ func (p *Planner) plan(scope Scope) (step Step, even bool) {
 		return p.step, false
 	}
 	p.renewLimits()
+	mayShed := scope.Relieve && (scope.Even || p.pool.Settings.Rebalances())
+	shedding := false
 	for _, n := range p.nodes {
-		if n.Draining {
+		switch {
+		case n.Draining:
 			p.drain(n)
-		} else if scope.Relieve {
-			p.relieve(n)
+		case mayShed:
+			shedding = p.relieve(n) || shedding
+		case p.pool.Settings.WhenRequired:
+			n.owed = 0
 		}
 	}
 	returning := scope.Relieve && p.returnGroups()
-	return p.step, scope.Even && !returning && p.evenOut()
+	even = scope.Even && !returning && p.evenOut()
+	mustGoOn := shedding && p.pool.Settings.WhenRequired // the end of the rebalance would end the shedding
+	return p.step, even && !mustGoOn
 }
 
 func (p *Planner) expireExceptions() {
@@ -83,6 +92,7 @@ func (p *Planner) move(from *node, i int, to *node) *unit {
 }
 
 func (p *Planner) assign(u *unit, to *node) {
+	u.appearedAt = 0 // this move must not be taken back
 	if u.key != 0 {
 		p.step.Keys[u.key] = to.ref
 	} else {

@@ -39,6 +39,7 @@ type unit struct {
 	usedAt        mono.Time // when it was last in use, including connections too brief for the census
 	movingUntil   mono.Time // until then, counts are ignored because it is still moving
 	cooldownUntil mono.Time // end of the cooldown after an optional move
+	appearedAt    mono.Time // when the census first had it; 0 if the leader certainly knows of it
 
 	name     string // key of a large group, if this balancer has its connections
 	lastSize int    // last nonzero size of a large group
@@ -88,19 +89,19 @@ func (p *Planner) followTable(last *core.Table) {
 	old := p.slots
 	p.slots = make([]*unit, t.Slots())
 	p.used = nil
-	inUse := slices.Clone(p.slotCounts())
+	inUse := make([]bool, t.Slots())
 	for _, s := range p.seen {
 		for slot, end := s.index.Slots(t.SlotBits); slot < end; slot++ {
-			inUse[slot] = 1
+			inUse[slot] = true
 		}
 	}
 	for slot := range uint32(t.Slots()) {
 		first, _ := rescale(slot, t.SlotBits, last.SlotBits)
 		was := old[first]
-		if was == nil || (was.lender == nil && inUse[slot] == 0) {
+		if was == nil || (was.lender == nil && !inUse[slot]) {
 			continue
 		}
-		p.slots[slot] = &unit{owner: was.owner, home: was.home, lender: was.lender, shed: was.shed, cooldownUntil: was.cooldownUntil}
+		p.slots[slot] = &unit{owner: was.owner, home: was.home, lender: was.lender, shed: was.shed, cooldownUntil: was.cooldownUntil, appearedAt: was.appearedAt}
 		if was.occupied() {
 			p.used = append(p.used, slot) // observeSizes drops the parts that have no group
 		}
