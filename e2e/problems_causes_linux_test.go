@@ -229,24 +229,30 @@ listeners:
   waiting: { address: "127.0.0.1:0", protocol: tcp }
   serving: { address: "127.0.0.1:0", protocol: tcp }
   split: { address: "127.0.0.1:0", protocol: tcp }
+  uneven: { address: "127.0.0.1:0", protocol: tcp }
 routes:
   - { match: { listener: waiting }, pool: waiting }
   - { match: { listener: serving }, pool: serving }
   - { match: { listener: split }, pool: split }
+  - { match: { listener: uneven }, pool: uneven, key: 'bytes_until:\n' }
 pools:
   waiting: { keeps: rooms, nodes: [ "w1=%[4]s" ], moves: { grace: 1h } }
   serving: { keeps: rooms, nodes: [ "v1=%[5]s" ], health: { probe: /healthz } }
   full: { keeps: rooms, nodes: [ "f1=%[6]s" ], health: { probe: /healthz } }
   split: { keeps: rooms, nodes: [ "s1=%[2]s", "s2=%[3]s" ], moves: { %[7]s } }
+  uneven: { keeps: rooms, nodes: [ "u1=%[2]s" ] }
 `, admin, nodes[0], nodes[1], doomed.addr, serving, full, splitMoves))
 	}
-	b := launch(t, 3, admin, "-c", config("every: off"))
+	b := launch(t, 4, admin, "-c", config("every: off"))
 	b.must(t, "keys", "pin", "127.0.0.1", "s1", "--pool", "split")
-	b.awaitHealthy(t, "w1", "v1", "s1", "s2")
+	b.awaitHealthy(t, "w1", "v1", "s1", "s2", "u1")
 	for listener, n := range map[string]int{"waiting": 1, "serving": 1, "split": 200} {
 		for range n {
 			openThrough(t, b.addrs[listener])
 		}
+	}
+	for i := range 30 {
+		openPathThrough(t, b.addrs["uneven"], fmt.Sprint("/room", i))
 	}
 	waittest.Until(t, func() string {
 		for _, p := range b.status(t).Pools {
@@ -261,6 +267,7 @@ pools:
 	b.must(t, "keys", "pin", "127.0.0.1", "s2", "--pool", "split")
 	openThrough(t, b.addrs["split"])
 	b.must(t, "rebalance", "stop", "--pool", "full")
+	b.must(t, "nodes", "add", "u2="+nodes[1], "--pool", "uneven")
 	doomed.kill()
 	refusing.Store(true)
 	return b
@@ -463,13 +470,18 @@ func failingNode(t *testing.T) string {
 // the node closes it or the test ends.
 func openThrough(t *testing.T, listener string) {
 	t.Helper()
+	openPathThrough(t, listener, "/")
+}
+
+func openPathThrough(t *testing.T, listener, path string) {
+	t.Helper()
 	conn, err := net.DialTimeout("tcp", listener, patience)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { conn.Close() })
 	conn.SetDeadline(time.Now().Add(patience))
-	io.WriteString(conn, "GET / HTTP/1.1\r\nHost: node\r\n\r\n")
+	io.WriteString(conn, "GET "+path+" HTTP/1.1\r\nHost: node\r\n\r\n")
 	if _, err := conn.Read(make([]byte, 1)); err != nil {
 		t.Fatal(err)
 	}

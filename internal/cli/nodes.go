@@ -267,7 +267,7 @@ func hold(o *online, verb string) *cobra.Command {
 			"until they end, or until --deadline. With --wait it returns when this balancer has none left at the node.\n\n" +
 			"In a pool with moves, long-lived connections and streams move to other nodes, group by group, at the pool's rate. Until\n" +
 			"a group has moved, its new clients still go to this node. With moves: when_idle, keys stay until they are idle.\n" +
-			"--wait then covers all balancers.\n\n" +
+			"--wait then covers all balancers. An independent MQTT broker would keep the messages of its groups, so it needs --force.\n\n" +
 			"In a pool that keeps sessions, each session stays until it is unused for the pool's remember (30m by default), or until\n" +
 			"--deadline. --wait then waits for the sessions of all balancers, and the default of --timeout grows by --deadline,\n" +
 			"or else by an hour.\n\n" +
@@ -281,7 +281,7 @@ func hold(o *online, verb string) *cobra.Command {
 			"With --wait it returns when the node is drained."
 		cmd.Example = "  roost nodes down b"
 	}
-	cmd.Flags().BoolVar(&h.Force, "force", false, "allow it for the last healthy node of the pool, or for one that serves tenants")
+	cmd.Flags().BoolVar(&h.Force, "force", false, "allow it for the last healthy node of the pool, for one that serves tenants, or for an independent broker")
 	w.register(cmd.Flags(), "the node is drained")
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
 		if cmd.Flags().Changed("deadline") {

@@ -15,7 +15,7 @@ func (b *Balancer) Preview(ctx context.Context, c core.Change) (api.Changed, err
 	if err := b.acceptsChanges(); err != nil {
 		return api.Changed{}, err
 	}
-	if err := cmp.Or(b.checkTenantsServed(c), b.previewPlace(ctx, c)); err != nil {
+	if err := cmp.Or(b.checkTenantsServed(c), b.checkBrokerDrain(c), b.previewPlace(ctx, c)); err != nil {
 		return api.Changed{}, err
 	}
 	t, err := b.control.Try(ctx, b.withListing(withTime(c, time.Now())))
