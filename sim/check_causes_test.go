@@ -41,12 +41,18 @@ func (sim *simulation) loseDisk() {
 	}
 }
 
-// excuseNode records an operator's change to a node. A join starts a rebalance, and so does the return of a node without groups.
+// excuseNode records an operator's change to a node. If groups move when needed, a join starts a rebalance, and so does
+// the return of a node without groups.
 func (sim *simulation) excuseNode(id core.NodeID, joins bool) {
 	if f, n := sim.fleet, sim.node(id); f != nil {
 		n.excuses.held = true
-		f.rebalanced = f.rebalanced || joins || !f.wasFirstOwner(n)
+		f.allowRebalance(joins || !f.wasFirstOwner(n))
 	}
+}
+
+// allowRebalance records whether a node has arrived, which may start a rebalance unless groups move only when required.
+func (f *fleet) allowRebalance(arrived bool) {
+	f.rebalanced = f.rebalanced || (arrived && !f.stays)
 }
 
 func (sim *simulation) excusePin(key string) {
@@ -74,7 +80,7 @@ func (f *fleet) watchNodes() {
 		if !out && !n.full {
 			continue
 		}
-		f.rebalanced = f.rebalanced || !f.wasFirstOwner(n)
+		f.allowRebalance(!f.wasFirstOwner(n))
 		if !f.failedLately(n) || !out {
 			e.outFrom = f.now
 		}
@@ -146,7 +152,8 @@ func (f *fleet) hasCause(g *group, from, to *node, t *core.Table) bool {
 		return true
 	}
 	connected := slices.ContainsFunc(f.groups, func(o *group) bool { return t.SlotOf(o.key.Hash) == t.SlotOf(g.key.Hash) })
-	return connected && (f.rebalanced || from.excuses.memory || from.memory() > maxMemory)
+	sheds := !f.stays && (from.excuses.memory || from.memory() > maxMemory)
+	return connected && (f.rebalanced || sheds)
 }
 
 // checkReturned fails if a group is not back on its first owner, although the only faults were failures and

@@ -40,6 +40,9 @@ func (sim *simulation) witnessChanged() {
 func (f *fleet) checkArrival(b *balancer, d *batch, to *node) {
 	f.addToDigest(uint64(b.site), uint64(to.site), uint64(d.group.key.Hash))
 	f.check.notAtRest(b, "connects", d.group)
+	if f.onArrival != nil {
+		f.onArrival(d.group, to)
+	}
 	if d.node == nil {
 		if f.gentle && f.now.Sub(to.roomAt) > fullNoticed && f.check.started && f.leaderPlaces(b, d.group) {
 			f.check.fail("new group %v goes to the full node %s, which uses %.2f of its memory; want a node with room", d.group, to.id, to.memory())
@@ -93,12 +96,17 @@ func (f *fleet) watchGroups() {
 	for _, g := range f.groups {
 		g.scattered = g.scattered && (g.split() || slices.ContainsFunc(g.batches, func(d *batch) bool { return d.at == nil || d.orphaned }))
 		g.scattered = g.scattered || (g.split() && slices.ContainsFunc(g.batches, func(d *batch) bool { return f.failedLately(d.node) }))
-		if !g.split() || g.scattered {
+		if !g.split() || g.scattered || f.isTentative(g) {
 			g.wholeAt = f.now
 		} else if lasted := f.now.Sub(g.wholeAt); lasted > maxSplit+time.Duration(g.size)*time.Second/time.Duration(f.rate) {
 			f.check.fail("group %v has been on two nodes for %v, longer than a move may take", g, lasted)
 		}
 	}
+}
+
+// isTentative reports whether a balancer delays the move of a group, because the group is so new that the leader may have missed it.
+func (f *fleet) isTentative(g *group) bool {
+	return slices.ContainsFunc(f.balancers, func(b *balancer) bool { return b.serves() && b.devicePool().IsTentative(g.key.Hash) })
 }
 
 // roomBeside reports whether another node takes new groups.
@@ -166,7 +174,9 @@ func (f *fleet) checkSettled() {
 	for _, g := range f.groups {
 		f.checkAtHome(g)
 	}
-	f.checkJoined()
+	if !f.stays {
+		f.checkJoined()
+	}
 	f.checkReturned()
 }
 
@@ -205,7 +215,9 @@ func (f *fleet) checkAtHome(g *group) {
 			f.check.fail("after all faults: group %v is on %s, want its owner %s", g, d.node.id, owner.id)
 		}
 	}
-	if ex := p.Table.Exception(g.key.Hash); owner.memory() > maxMemory && f.roomBeside(owner) && (ex == nil || ex.Cause != core.Pin) {
+	ex := p.Table.Exception(g.key.Hash)
+	mayBeShed := !f.stays && (ex == nil || ex.Cause != core.Pin)
+	if mayBeShed && owner.memory() > maxMemory && f.roomBeside(owner) {
 		f.check.fail("after all faults: %s uses %.2f of its memory and still has group %v, want at most %.2f", owner.id, owner.memory(), g, maxMemory)
 	}
 }

@@ -149,7 +149,8 @@ func (c *checker) checkSnapshot(b *balancer, e control.Event, s *core.Snapshot) 
 	default:
 		if b.snap != nil && slices.EqualFunc(b.snap.Pools, s.Pools, func(p, q core.PoolView) bool {
 			return p.Table == q.Table && p.Liveness == q.Liveness && p.Pace == q.Pace && p.Minority == q.Minority &&
-				p.AwaitsMajority == q.AwaitsMajority && p.RecentlyUp == q.RecentlyUp && p.Rival == q.Rival && slices.Equal(p.Nodes, q.Nodes)
+				p.AwaitsMajority == q.AwaitsMajority && p.RecentlyUp == q.RecentlyUp && p.Rival == q.Rival && p.Tentative == q.Tentative &&
+				slices.Equal(p.Nodes, q.Nodes)
 		}) {
 			c.fail("%s publishes an unchanged snapshot on %T", b.id, e)
 		}

@@ -1,9 +1,11 @@
 package sim
 
 import (
+	"cmp"
 	"io/fs"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -11,9 +13,7 @@ import (
 )
 
 // TestPlantedFaultsAreCaught runs the default seeds once for each planted fault. If a fault's file names a seed,
-// that seed runs first, and the others only if it passes. TestGroups must catch the faults in the folder
-// "groups", TestReplacements those in "replacements", TestShortLives those in "short-lives", TestOutages
-// those in "outages", TestStoreOutages those in "store-outages", TestData those in "data", and TestTenantMoves those in "tenants".
+// that seed runs first, and the others only if it passes.
 func TestPlantedFaultsAreCaught(t *testing.T) {
 	if testing.Short() {
 		t.Skip("slow; run make long")
@@ -23,28 +23,7 @@ func TestPlantedFaultsAreCaught(t *testing.T) {
 	for _, f := range faults {
 		t.Run(f.name, func(t *testing.T) {
 			t.Parallel()
-			test := "TestSeeds"
-			if strings.HasPrefix(f.name, "groups/") {
-				test = "TestGroups"
-			}
-			if strings.HasPrefix(f.name, "replacements/") {
-				test = "TestReplacements"
-			}
-			if strings.HasPrefix(f.name, "short-lives/") {
-				test = "TestShortLives"
-			}
-			if strings.HasPrefix(f.name, "outages/") {
-				test = "TestOutages"
-			}
-			if strings.HasPrefix(f.name, "store-outages/") {
-				test = "TestStoreOutages"
-			}
-			if strings.HasPrefix(f.name, "data/") {
-				test = "TestData"
-			}
-			if strings.HasPrefix(f.name, "tenants/") {
-				test = "TestTenantMoves"
-			}
+			test := testFor(f)
 			if f.seed != 0 {
 				if failure := firstFailure(t, binary, "", test, f.seed, 1); failure != "" {
 					t.Fatalf("the fault's seed fails even without the fault: %s", failure)
@@ -133,4 +112,20 @@ func (f *fault) hasOrdinarySeed(t *testing.T) bool {
 	}
 	isReplayed := strings.HasPrefix(f.name, "groups/") && strings.Contains("\n"+string(replayed), "\n"+strconv.Itoa(f.seed)+" ")
 	return f.seed <= defaultSeeds || isReplayed
+}
+
+// testFor returns the test that must catch a fault, which depends on the fault's folder.
+func testFor(f fault) string {
+	tests := map[string]string{
+		"brokers":       "TestBrokerJoins",
+		"data":          "TestData",
+		"groups":        "TestGroups",
+		"outages":       "TestOutages",
+		"replacements":  "TestReplacements",
+		"short-lives":   "TestShortLives",
+		"staying":       "TestStayingGroups",
+		"store-outages": "TestStoreOutages",
+		"tenants":       "TestTenantMoves",
+	}
+	return cmp.Or(tests[path.Dir(f.name)], "TestSeeds")
 }

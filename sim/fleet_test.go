@@ -18,6 +18,8 @@ type fleet struct {
 	backOff  time.Duration // longest delay before devices reconnect
 	byAgent  bool          // an agent reports the memory, not the probes
 	gentle   bool          // no faults of balancers, stores or the network
+	stays    bool          // groups move only when required; otherwise also when needed
+	onDisk   bool          // the nodes are independent brokers
 	grace    time.Duration
 	groups   []*group
 	sleepers []*group
@@ -25,6 +27,7 @@ type fleet struct {
 	adaptPool  func(*core.Pool)                // changes further settings, or is nil
 	onBoot     func(*balancer)                 // prepares a new process, or is nil
 	onSnapshot func(*balancer, *core.PoolView) // an additional check, or nil
+	onArrival  func(*group, *node)             // an additional check of devices that connect, or nil
 
 	disrupted  bool // the network broke, or a disk was lost: any group may move
 	rebalanced bool // a rebalance may have run
@@ -38,6 +41,14 @@ type fleet struct {
 func RunGroups(seed uint64, transcript bool) Result {
 	return playHistory(seed, transcript, func(sim *simulation) {
 		sim.fleet = &fleet{simulation: sim, owner: core.Available, agreedAt: map[[2]int]mono.Time{}}
+		sim.fleet.run()
+	})
+}
+
+// RunStayingGroups is like RunGroups, for a pool whose groups move only when required.
+func RunStayingGroups(seed uint64, transcript bool) Result {
+	return playHistory(seed, transcript, func(sim *simulation) {
+		sim.fleet = &fleet{simulation: sim, owner: core.Available, stays: true, onDisk: sim.chance(0.6), agreedAt: map[[2]int]mono.Time{}}
 		sim.fleet.run()
 	})
 }
@@ -95,6 +106,7 @@ func (f *fleet) chooseSettings() {
 		f.owner = core.Strict
 	}
 	f.grace = []time.Duration{0, 20 * time.Second, 30 * time.Second}[f.rnd.IntN(3)]
+	f.onDisk = f.onDisk && f.grace > 0
 	f.logf("%d balancers, %d stores, strict: %v, gentle: %v, %d moves a second, devices return within %v, grace %v",
 		len(f.balancers), len(f.stores), f.owner == core.Strict, f.gentle, f.rate, f.backOff, f.grace)
 }
@@ -114,7 +126,8 @@ func (f *fleet) adapt(c *core.Config) {
 	c.Pools = slices.DeleteFunc(c.Pools, func(p core.Pool) bool { return p.ID != devices })
 	p := &c.Pools[0]
 	p.Intent.Policy.Owner = f.owner
-	p.Settings.Moves = core.MoveSettings{Rate: f.rate, Every: 5 * time.Minute, PerMinute: 25, Grace: f.grace, Remember: 24 * time.Hour}
+	p.Settings.Moves = core.MoveSettings{Rate: f.rate, Every: 5 * time.Minute, PerMinute: 25, Grace: f.grace, Remember: 24 * time.Hour,
+		WhenRequired: f.stays, OnDisk: f.onDisk}
 	if f.adaptPool != nil {
 		f.adaptPool(p)
 	}

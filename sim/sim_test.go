@@ -34,6 +34,8 @@ func TestSeeds(t *testing.T) { testSeeds(t, Run, seedCount()) }
 
 func TestGroups(t *testing.T) { testSeeds(t, RunGroups, seedCount()) }
 
+func TestStayingGroups(t *testing.T) { testSeeds(t, RunStayingGroups, seedCount()) }
+
 func seedCount() uint64 {
 	if testing.Short() {
 		return *seeds / 20
@@ -85,6 +87,8 @@ func play(run history, from, n uint64) []Result {
 func TestSameSeedIsDeterministic(t *testing.T) {
 	testDigests(t, Run)
 	testDigests(t, RunGroups)
+	testDigests(t, RunStayingGroups)
+	testDigests(t, RunBrokerJoins)
 	testDigests(t, RunReplacements)
 	testDigests(t, RunOutages)
 	testDigests(t, RunStoreOutages)
