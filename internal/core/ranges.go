@@ -34,6 +34,9 @@ func FineRange(k KeyHash) KeyRange {
 // Coarse returns the coarse range that contains r.
 func (r KeyRange) Coarse() KeyRange { return r >> partBits << partBits }
 
+// FirstHash returns the lowest hash whose upper bits are r.
+func (r KeyRange) FirstHash() KeyHash { return KeyHash(r) << (64 - FineRangeBits) }
+
 func (r KeyRange) isFine() bool { return r != r.Coarse() }
 
 // Slots returns the slots [first, end) that r overlaps in a table with 1<<bits slots.

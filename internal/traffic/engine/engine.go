@@ -28,6 +28,9 @@ type Options struct {
 	// Record, if not nil, is called after each exchange. Loops call it concurrently. It must not
 	// retain the record.
 	Record func(*core.Record)
+	// NoteGroup, if not nil, receives the key of a group when a client joins or leaves it. secret is the result of
+	// route.IsSecretKey. Loops call it concurrently. It must not block, or retain the key.
+	NoteGroup func(pool core.PoolID, hash core.KeyHash, key string, secret bool)
 	// Challenge returns the response to a pending HTTP-01 challenge, or "". It may be nil.
 	Challenge func(token string) string
 	// Trace is like Record, but is called for sampled exchanges, and for upgrades when they

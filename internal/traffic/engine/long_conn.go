@@ -44,6 +44,7 @@ func (l *loop) trackLong(node *conn, pool core.PoolID) {
 		list.keys = append(list.keys, 0)
 	}
 	l.noteTenant(node, list)
+	l.noteGroup(pool, node.route(), node.key())
 }
 
 // untrackLong removes a long connection from its list. It does nothing for one that ended before it
@@ -87,6 +88,7 @@ func (l *loop) noteUse(node *conn, id core.PoolID) {
 	}
 	if pool := l.engine.opts.Snapshot.Load().Pool(id); pool != nil && pool.Settings.Moves.Rate > 0 {
 		pool.Live.NoteUse(pool.Table.Hash.Sum([]byte(node.key())))
+		l.noteGroup(id, node.route(), node.key()) // again, in case the name was lost or hidden at first
 	} else if pool != nil && pool.KeepsSessions() {
 		pick.KeepInUse(pool, pool.Table.Hash.Sum([]byte(node.key())), node.live(), l.now)
 	}

@@ -158,6 +158,7 @@ func (l *loop) sendTCPRedirect(t *tunnel, redirectMsg []byte) {
 	pool.NoteUse(tcp.Attempt.Key) // this client will not appear in any census
 	tcp.Abandon()
 	r := tcp.Finish(proxy.LocalReply{}, l.now)
+	l.noteGroup(r.Pool, r.Route, unsafeString(r.Key))
 	r.Reason = ""
 	r.Moved = true
 	r.MovedTo = r.Node
@@ -176,6 +177,7 @@ func (l *loop) sendTCPRedirect(t *tunnel, redirectMsg []byte) {
 func (l *loop) sendExchangeRedirect(ex *exchange, out []byte) {
 	pool := ex.Attempt.Pool
 	pool.NoteUse(ex.Attempt.Key) // this client will not appear in any census
+	l.noteGroup(ex.Record.Pool, ex.Record.Route, unsafeString(ex.Record.Key))
 	ex.Abandon()
 	ex.Record.Moved = true
 	ex.Record.MovedTo = ex.Record.Node

@@ -45,6 +45,7 @@ type strayHost interface {
 	wakeBy(t mono.Time)
 	moveStray(node *conn, pool *core.PoolView, owner core.NodeRef) (cost int)
 	endIfNodeClosed(node *conn) bool
+	noteGroup(pool core.PoolID, rt *core.Route, key string)
 }
 
 // straySearch counts one loop's long connections and finds those that have to move. Times are those
@@ -249,6 +250,7 @@ func (s *straySearch) hashKey(node *conn, n *nodeSearch) core.KeyHash {
 	if changed {
 		_, urgency := pick.Stray(n.pool.view, key, n.ref)
 		node.setRekeyed(urgency != pick.AtHome)
+		s.host.noteGroup(n.list.pool, node.route(), node.key())
 	}
 	return key
 }
