@@ -17,6 +17,7 @@ func (p *Planner) Clone() Planner {
 	c.step = Step{}
 	c.nodes = nil
 	c.moved = nil
+	c.smallMoves = nil
 	c.byID = make(map[core.NodeID]*node, len(p.byID))
 	c.keys = make(map[core.KeyHash]*unit, len(p.keys))
 	copies := make(map[*node]*node, len(p.byID))

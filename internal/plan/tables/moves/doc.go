@@ -12,4 +12,7 @@
 // (owners.go). [Planner.Next] then builds a step. Start with step.go, which leads to one file for each cause of a
 // move: failure.go, drain.go, memory.go, returns.go and rebalance.go. Each begins with its rule, and pace.go has
 // the limits that they share.
+//
+// Three files serve only operators: inventory.go lists the groups, small_moves.go reports their moves, and
+// forecast.go plays a rebalance for its preview.
 package moves

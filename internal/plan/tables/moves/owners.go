@@ -79,6 +79,7 @@ func (p *Planner) observeOwner(u *unit, owner *node) {
 	if hasMoved && p.changeOfUnit(u) == nil {
 		cause := p.causeOf(u, from, owner)
 		p.noteLargeMove(u, from, owner, cause)
+		p.noteSmallMove(u, from, owner, cause)
 		p.noteHome(u, from, owner, cause)
 		if u.size > 0 {
 			u.movingUntil = p.now.Add(reconnectTime).Add(time.Duration(u.size) * time.Second / time.Duration(p.pool.Settings.Rate))
