@@ -135,6 +135,12 @@ func checkRooms(t *testing.T, f *fixture) {
 	if at := m.largeRoomAt(t); at.Exception != core.MovedGroup.String() {
 		t.Errorf("the large room is %+v, want the exception %s", at, core.MovedGroup)
 	}
+	if f.since("0.12.0") {
+		owner := string(m.largeRoomAt(t).Homes[0])
+		waittest.For(t, "the sleeping room is listed with its key", func() bool {
+			return strings.Contains(m.must(t, "nodes", "groups", owner), " "+largeRoom+"\n")
+		})
+	}
 	wantSameNodes(t, m, f.visits(t))
 }
 

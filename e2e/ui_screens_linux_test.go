@@ -172,7 +172,7 @@ pools: { meters: { nodes: [ %s ], keeps: rooms, moves: { rate: 500/s } } }
 	p.awaitColour("warn", true)
 	p.checkLooks("devices")
 	p.press("ArrowRight", "Enter")
-	p.awaitText("dialog", `^broker-1[^]*All connections\s+\d+ in \d+ group`)
+	p.awaitText("dialog", `^broker-1[^]*All connections\s+\d+, [^]*(\d+ groups?:|no groups)`)
 }
 
 // discardConnections reads from all connections of ln, until their peers close them.

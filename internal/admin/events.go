@@ -12,6 +12,7 @@ import (
 
 	"roost/internal/admin/api"
 	"roost/internal/admin/logtag"
+	"roost/internal/core"
 )
 
 const (
@@ -22,6 +23,9 @@ const (
 	// at most a few MiB.
 	maxMessage = 1 << 10
 	maxAttrs   = 8 << 10
+	// maxGroupMoves is the number of moves of small groups that become events. It applies anew an hour after
+	// the last of them. The log has the others too.
+	maxGroupMoves = 200
 )
 
 // Events is a slog.Handler that wraps another handler and retains the latest records of level info
@@ -51,7 +55,7 @@ func (e *Events) Enabled(ctx context.Context, level slog.Level) bool {
 // Handle retains a record and forwards it if the wrapped handler accepts its level. It returns the
 // wrapped handler's error.
 func (e *Events) Handle(ctx context.Context, r slog.Record) error {
-	if r.Level >= slog.LevelInfo {
+	if r.Level >= slog.LevelInfo && e.ring.admits(r) {
 		e.ring.add(api.Event{Time: r.Time.UTC(), Level: levelName(r.Level), Message: truncate(r.Message), Attrs: e.attrs(r), Tag: logtag.Of(ctx, r.Message)})
 	}
 	if !e.next.Enabled(ctx, r.Level) {
@@ -202,11 +206,32 @@ type ring struct {
 	events [maxKept]api.Event
 	added  chan struct{} // closed and replaced when an event is added
 	counts map[string]uint64
+
+	groupMoves   int // counted against maxGroupMoves
+	groupMovedAt time.Time
 }
 
 func newRing(start time.Time) *ring {
 	id := uint64(max(start.UnixMicro(), 2)) // keep id-1 nonzero
 	return &ring{first: id, next: id, added: make(chan struct{}), counts: map[string]uint64{}}
+}
+
+// admits reports whether a record becomes an event. It keeps the moves of many small groups from displacing all other events.
+func (r *ring) admits(record slog.Record) bool {
+	if record.Message != core.GroupMovedMessage {
+		return true
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if record.Time.Sub(r.groupMovedAt) >= time.Hour {
+		r.groupMoves = 0
+	}
+	if r.groupMoves == maxGroupMoves {
+		return false
+	}
+	r.groupMoves++
+	r.groupMovedAt = record.Time
+	return true
 }
 
 func (r *ring) add(e api.Event) {

@@ -130,6 +130,9 @@ func (f *fake) options() Options {
 			}
 			return len(addresses) - 1, errors.New("join lb9:7946: no such host")
 		},
+		Groups: func(context.Context, core.PoolID) (iter.Seq[core.Group], error) {
+			return slices.Values([]core.Group{{GroupName: core.GroupName{Key: "acme"}, Node: "n2", Connections: 3}}), f.refuse
+		},
 		Rebalance:        func(context.Context, core.PoolID, bool) error { return f.refuse },
 		RenewCertificate: func(context.Context, string) error { return f.refuse },
 		Forget:           func(context.Context, core.MemberID) error { return f.refuse },

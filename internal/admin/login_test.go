@@ -203,8 +203,8 @@ func TestSessionAllowsOnlyWebPageRoutes(t *testing.T) {
 	s := New(options())
 	d := readDocument(t)
 	for body, want := range map[string]string{
-		`{}`:                 "drain pin session undrain unpin view view-stream where",
-		`{"read_only":true}`: "session view view-stream where",
+		`{}`:                 "drain node-groups pin session undrain unpin view view-stream where",
+		`{"read_only":true}`: "node-groups session view view-stream where",
 	} {
 		token := logIn(t, s, body).Token
 		var opened []string

@@ -55,6 +55,7 @@ var good = map[string]struct{ target, body string }{
 	"POST /api/v1/pools/{pool}/keys/homes":           {"/api/v1/pools/fn/keys/homes", `{"keys":["a/b","c"]}`},
 	"GET /api/v1/pools/{pool}/keys/where":            {"/api/v1/pools/fn/keys/where?key=a%2Fb", ""},
 	"GET /api/v1/pools/{pool}/rebalance":             {"/api/v1/pools/fn/rebalance", ""},
+	"GET /api/v1/pools/{pool}/nodes/{node}/groups":   {"/api/v1/pools/fn/nodes/n2/groups?limit=1", ""},
 	"POST /api/v1/pools/{pool}/rebalance/start":      {"/api/v1/pools/fn/rebalance/start", ""},
 	"POST /api/v1/pools/{pool}/rebalance/stop":       {"/api/v1/pools/fn/rebalance/stop", ""},
 	"GET /api/v1/pools/{pool}/pins":                  {"/api/v1/pools/fn/pins", ""},

@@ -51,6 +51,7 @@ func (o operation) needsNoToken(r *http.Request, settings core.Admin) bool {
 // New returns a Server backed by the functions in o.
 func New(o Options) *Server {
 	s := &Server{options: o, log: o.Log, mux: http.NewServeMux(), operations: map[string]operation{}, streams: make(chan struct{}, maxStreams)}
+	s.groupsTurn = make(chan struct{}, 1)
 	if s.log == nil {
 		s.log = slog.New(slog.DiscardHandler)
 	}
@@ -63,6 +64,7 @@ func New(o Options) *Server {
 	r.viewRoutes()
 	r.changeRoutes()
 	r.rebalanceRoutes()
+	r.groupRoutes()
 	r.memberRoutes()
 	r.serviceRoutes()
 	r.certificateRoutes()

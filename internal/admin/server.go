@@ -45,6 +45,7 @@ type Server struct {
 	operations map[string]operation // keyed by mux pattern
 	document   func() []byte        // OpenAPI
 	streams    chan struct{}        // semaphore that limits open streams
+	groupsTurn chan struct{}        // see awaitGroupsTurn
 	refusals   refusals
 	links      links
 	logouts    logouts

@@ -60,7 +60,8 @@ const viewStream = "GET " + root + "/view/stream"
 func (s *session) check(r *http.Request, pattern string) *failure {
 	const pool = root + "/pools/{pool}"
 	switch pattern {
-	case "GET " + root + "/session", "DELETE " + root + "/session", "GET " + root + "/view", viewStream, "GET " + pool + "/keys/where":
+	case "GET " + root + "/session", "DELETE " + root + "/session", "GET " + root + "/view", viewStream, "GET " + pool + "/keys/where",
+		"GET " + pool + "/nodes/{node}/groups":
 		return nil
 	case "POST " + pool + "/nodes/{node}/drain", "POST " + pool + "/nodes/{node}/undrain", "PUT " + pool + "/pins", "DELETE " + pool + "/pins":
 		// Accept only this exact spelling, so that the handler cannot parse it differently.

@@ -38,10 +38,14 @@ func (o *online) withDryRunIn(cmd *cobra.Command, find poolFinder, f func(*cobra
 	})
 	return func(cmd *cobra.Command, args []string) error {
 		if wait, _ := cmd.Flags().GetBool("wait"); wait && *dry {
-			return usage("--dry-run and --wait cannot be used together: a dry run changes nothing")
+			return errDryRunWithWait()
 		}
 		return run(cmd, args)
 	}
+}
+
+func errDryRunWithWait() error {
+	return usage("--dry-run and --wait cannot be used together: a dry run changes nothing")
 }
 
 func showPreview(w io.Writer, p *api.Preview) error {

@@ -37,7 +37,7 @@ func nodesCommand() *cobra.Command {
 	o.registerPool(cmd, cmd.PersistentFlags())
 	cmd.RunE = o.run(o.listNodes)
 	ls := &cobra.Command{Use: "ls", Short: "Show nodes", Args: arguments(0, 0), RunE: o.run(o.listNodes)}
-	cmd.AddCommand(ls, addNode(&o), removeNode(&o), hold(&o, "drain"), hold(&o, "down"), undrain(&o), weightCommand(&o))
+	cmd.AddCommand(ls, nodeGroupsCommand(&o), addNode(&o), removeNode(&o), hold(&o, "drain"), hold(&o, "down"), undrain(&o), weightCommand(&o))
 	return cmd
 }
 
@@ -189,7 +189,8 @@ func addNode(o *online) *cobra.Command {
 		Use:   "add [NAME=]ADDRESS[*WEIGHT]",
 		Short: "Add a node to a pool",
 		Long: "Add adds a node to a pool. It gets keys once it passes a health check, or at once if no other node is healthy. In a\n" +
-			"pool with moves, groups move to it at the pool's rate. The port is optional if the node or its pool has named ports.\n" +
+			"pool that keeps rooms it gets new groups, and existing ones only with moves: when_needed or 'roost rebalance start'.\n" +
+			"The port is optional if the node or its pool has named ports.\n" +
 			"Its name, or else its address, decides which keys it gets. In a pool that keeps sessions, it gets only new ones.\n" +
 			"With --wait it returns when the node is healthy; without health checks, a node becomes healthy by serving traffic.",
 		Example: "  roost nodes add 10.0.0.14:8080\n  roost nodes add d=10.0.0.14:8080*2 --zone eu-1 --wait\n" +

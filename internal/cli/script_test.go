@@ -35,6 +35,7 @@ func TestMain(m *testing.M) {
 //	ready ADDRESS            waits until the balancer with that admin address is ready
 //	hold URL                 sends a request and waits until it reaches $NODE, which holds it until release
 //	release                  lets $NODE respond to all held requests, and checks that they get a 200
+//	visit ADDRESS LINE       sends a line over TCP, and closes the connection after the first byte of the response
 //	upgraded                 runs roost upgrade, and records the new process
 //	end                      interrupts that process
 //	until REGEXP PROGRAM ARG...  reruns a program until a line of its output matches
@@ -50,7 +51,7 @@ func TestScript(t *testing.T) {
 		Setup:         setup,
 		Condition:     condition,
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){"exits": exits, "ready": ready, "hold": holdRequest, "release": releaseRequests,
-			"masked": masked, "until": until, "upgraded": upgraded, "end": end},
+			"masked": masked, "until": until, "visit": visit, "upgraded": upgraded, "end": end},
 	})
 }
 
@@ -205,6 +206,18 @@ func masked(ts *testscript.TestScript, neg bool, args []string) {
 		text = d.what.ReplaceAllString(text, d.mask)
 	}
 	ts.Check(os.WriteFile(ts.MkAbs(args[0]), []byte(text), 0o644))
+}
+
+func visit(ts *testscript.TestScript, neg bool, args []string) {
+	if neg || len(args) != 2 {
+		ts.Fatalf("usage: visit address line")
+	}
+	conn, err := net.Dial("tcp", args[0])
+	ts.Check(err)
+	defer conn.Close()
+	fmt.Fprintln(conn, args[1])
+	_, err = conn.Read(make([]byte, 1))
+	ts.Check(err)
 }
 
 func upgraded(ts *testscript.TestScript, neg bool, args []string) {

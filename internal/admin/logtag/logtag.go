@@ -29,7 +29,7 @@ const handshakeFailed = "TLS handshake failed"
 
 // Of returns the tag of a record, or the zero value if it has none.
 func Of(ctx context.Context, message string) api.EventTag {
-	if message == handshakeFailed {
+	if message == handshakeFailed || message == core.GroupMovedMessage {
 		return api.EventTag{Kind: api.EventRoutine}
 	}
 	tag, _ := ctx.Value(key{}).(api.EventTag)

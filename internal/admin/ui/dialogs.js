@@ -109,13 +109,15 @@ function unpin(key) {
 
 function explainNode(node) {
   select({ node: node.id });
+  const groups = view.groups && element("div");
   openDialog(node.id, [facts([
     ["State", describeState(node)], ["Name", node.label], ["Address", node.address], ["Agent", node.agent], ["Zone", node.zone], ["Weight", node.weight],
-    contentOf(node),
+    groups ? ["All connections", `${whole(node.open)}, ${describeUse(node)}`] : contentOf(node),
     ["Requests", `${number(node.rate)} per second, ${whole(node.in_flight)} in flight`], ["Errors", percent(node.errors)],
     ["Latency", node.p50_ms && `p50 ${latency(node.p50_ms)}, p99 ${latency(node.p99_ms)}`], ["Connections", node.connections && whole(node.connections)],
     ["Busiest keys", view.keys.filter(key => key.homes?.[0] === node.id).map(key => key.key).join(", ")],
-  ])], [!view.tenants && action("Pin a key", "p", () => pin("", [node.id])), action(drainVerb(node), isDrained(node) ? "u" : "d", () => drainOrUndrain(node))]);
+  ]), groups], [!view.tenants && action("Pin a key", "p", () => pin("", [node.id])), action(drainVerb(node), isDrained(node) ? "u" : "d", () => drainOrUndrain(node))]);
+  if (groups) listGroups(node, groups);
 }
 
 const MASKED = "This is only a hash or the beginning of the key. To pin or explain it, press / and type the whole key.";

@@ -98,7 +98,7 @@ func (s *scene) eventText(text string, attributes json.RawMessage) string {
 	}
 	var details []string
 	for _, name := range slices.Sorted(maps.Keys(attrs)) {
-		if !slices.Contains([]string{"epoch", "digest", "revision", "slots", "health", "was_health", "admin_state", "key", "expires", "read_only"}, name) {
+		if !slices.Contains([]string{"epoch", "digest", "revision", "slots", "health", "was_health", "admin_state", "key", "key_prefix", "expires", "read_only"}, name) {
 			details = append(details, name+" "+take(name))
 		}
 	}

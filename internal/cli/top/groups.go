@@ -124,7 +124,7 @@ func (s *state) groupList(width, rows int) []line {
 func (s *state) nodeGroups(n *api.ViewNode) []line {
 	lines := []line{
 		plain.of(fmt.Sprintf("%s, %s; its share is %s", human.Count(n.Open, "connection"), human.Count(n.Groups, "group"), human.Count(n.Share, "connection"))),
-		plain.of(fmt.Sprintf("through this balancer: %s, %s new/s, errors %s", human.Count(int(n.Connections), "connection"), human.Rate(n.Rate), errorShare(n.Errors, n.Rate))),
+		ownTraffic(n),
 	}
 	head := []line{nil, dim.of("Largest groups here")}
 	for _, g := range s.view.Groups.Largest {
@@ -134,4 +134,8 @@ func (s *state) nodeGroups(n *api.ViewNode) []line {
 		}
 	}
 	return lines
+}
+
+func ownTraffic(n *api.ViewNode) line {
+	return plain.of(fmt.Sprintf("through this balancer: %s, %s new/s, errors %s", human.Count(int(n.Connections), "connection"), human.Rate(n.Rate), errorShare(n.Errors, n.Rate)))
 }

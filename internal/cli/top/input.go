@@ -178,7 +178,7 @@ func (s *state) actOnSelection(key rune) call {
 func (s *state) actOnNode(id core.NodeID, key rune) call {
 	switch {
 	case key == keyEnter || key == 'e':
-		s.dialog = nodePage(id)
+		return s.explainNode(id)
 	case s.refuseChange():
 	case key == 'd':
 		return s.ask(drain(s.view.Pool, id))

@@ -23,28 +23,38 @@ func warningLines(text string) []line {
 	return when(text != "", []line{withLevel(api.LevelWarn, text)})
 }
 
-func nodePage(id core.NodeID) *page {
-	return &page{
+// explainNode opens the page of a node. In a pool with groups, it returns the call that lists them.
+func (s *state) explainNode(id core.NodeID) call {
+	p := &page{
 		title:   "Node " + string(id),
 		content: func(s *state) []line { return s.nodeDetails(id) },
 		act:     func(s *state, key rune) call { return s.actOnNode(id, key) },
 		hints:   nodeHints(),
 	}
+	s.dialog = p
+	if s.view.Groups == nil {
+		return nil
+	}
+	return s.loadGroups(p, id)
 }
 
 func nodeHints() []line { return []line{hint("d", "drain"), hint("u", "undrain"), hint("p", "pin")} }
 
 func keyHints() []line { return []line{hint("p", "pin"), hint("u", "unpin")} }
 
+func (s *state) nodeState(n *api.ViewNode) []line {
+	return []line{
+		join(stateStyle(n.State).of(n.State), plain.of(s.duration(n.Since)+when(n.WaitsFor != "", ", waits for "+n.WaitsFor)+when(n.Reason != "", ": "+n.Reason))),
+		plain.of(fmt.Sprintf("%s%s, weight %g%s", n.Address, when(n.Zone != "", ", zone "+n.Zone), n.Weight, when(n.Agent != "", ", announced by "+n.Agent))),
+	}
+}
+
 func (s *state) nodeDetails(id core.NodeID) []line {
 	n := s.findNode(id)
 	if n == nil {
 		return []line{plain.of("It is no longer in the pool.")}
 	}
-	lines := []line{
-		join(stateStyle(n.State).of(n.State), plain.of(s.duration(n.Since)+when(n.WaitsFor != "", ", waits for "+n.WaitsFor)+when(n.Reason != "", ": "+n.Reason))),
-		plain.of(fmt.Sprintf("%s%s, weight %g%s", n.Address, when(n.Zone != "", ", zone "+n.Zone), n.Weight, when(n.Agent != "", ", announced by "+n.Agent))),
-	}
+	lines := s.nodeState(n)
 	if s.view.Groups != nil {
 		return append(lines, s.nodeGroups(n)...)
 	}

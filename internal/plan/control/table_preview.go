@@ -26,6 +26,7 @@ type fork struct {
 	base       tableBase
 	pool       pool
 	groups     moves.Pool
+	groupNames core.GroupNames
 	remembered func(core.KeyHash) core.NodeID // returns the node remembered for a key, or ""; only reads the pool's memory
 	sessions   func() map[core.NodeID]int     // counts them by node; nil unless the pool remembers sessions
 
@@ -78,6 +79,7 @@ func (w *World) fork(now mono.Time, c core.Change) *fork {
 	if p.mover != nil {
 		m := *p.mover
 		m.Planner = p.mover.Clone()
+		f.groupNames = w.groupNames
 		f.pool.mover, f.groups, f.awaitsCensus = &m, w.groupsUnder(p, &m, p.table), now < w.censusBy
 	}
 	return f
@@ -100,6 +102,7 @@ func (f *fork) try() (*preview.Draft, error) {
 		t.Loads = m.Loads()
 		t.Stopped = m.rebalance.State == Stopped
 		t.Awaited = m.Awaited()
+		t.AllGroups = m.Inventory().Groups(f.groupNames)
 	}
 	t.Remembered = f.remembered
 	if f.sessions != nil {

@@ -26,6 +26,8 @@ type Draft struct {
 	Stopped bool                // an operator has stopped rebalances
 	Foreign bool                // only other balancers serve the pool
 	Delayed bool                // the added node first waits for a node to replace; After shows the end of that wait
+	// AllGroups, if not nil, yields the pool's groups with their owners before the change.
+	AllGroups iter.Seq[core.Group]
 	// Remembered, if not nil, returns the node that the pool remembers for a key, or "".
 	Remembered func(core.KeyHash) core.NodeID
 	// Sessions holds the sessions in use on each node, for all balancers. It is nil if the pool does not remember them.
@@ -76,6 +78,7 @@ func (t *Draft) Compare(inUse iter.Seq2[core.KeyHash, float64]) *core.Preview {
 		return cmp.Or(cmp.Compare(b.Share, a.Share), cmp.Compare(a.Node, b.Node))
 	})
 	c.InSteps = c.drainsInSteps() || (c.startsRebalance() && !c.Stopped && !c.After.Settings.Moves.WhenRequired) || c.returning() > 0
+	c.Groups = c.movedGroups()
 	c.Preview.ETag, c.Lines = t.ETag(), c.sentences()
 	return &c.Preview
 }

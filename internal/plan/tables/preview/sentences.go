@@ -28,7 +28,8 @@ func (c *comparison) sentences() []string {
 	default:
 		lines = []string{c.describeMoved(), c.describeDestinations(), c.describeStranded(), c.describePins()}
 	}
-	lines = append(lines, c.describeUnhealthy(), strings.TrimSpace(c.describeOthers()+" "+c.describeOpen()), c.describeRebalance(), c.describeUncertainty())
+	lines = append(lines, describeGroups(c.Groups, c.After.Settings.Moves)...)
+	lines = append(lines, c.describeUnhealthy(), strings.TrimSpace(c.describeOthers()+" "+c.describeOpen()), c.describeRebalance(), c.describeFilling(), c.describeUncertainty())
 	return withoutEmpty(lines)
 }
 
@@ -65,8 +66,12 @@ func (c *comparison) describeSteps() []string {
 	if c.After.Settings.Moves.WhenIdle {
 		return []string{fmt.Sprintf("%s gets no new keys. Its %s until idle.", node, human.Plural(groups, "key in use stays", "keys in use stay"))}
 	}
+	leaving := c.subject(c.keys.later, c.slots.later, "leaves", "leave")
+	if c.Groups != nil { // they are counted on all balancers, so a count of this balancer's keys would contradict them
+		leaving = "Groups leave"
+	}
 	return []string{
-		fmt.Sprintf("%s %s in steps, not at once.", c.subject(c.keys.later, c.slots.later, "leaves", "leave"), node),
+		fmt.Sprintf("%s %s in steps, not at once.", leaving, node),
 		fmt.Sprintf("Its %s group by group to the least loaded nodes, about %s a second to each.",
 			human.Plural(conns, "long connection moves", "long connections move"), human.Thousands(c.After.Settings.Moves.Rate)),
 		"Unused keys go first, sleeping groups and pinned keys last.",
@@ -177,7 +182,7 @@ func (c *comparison) describeOthers() string {
 		return c.subject(c.keys.others, c.slots.others, "moves", "move") + " between other nodes."
 	case c.exceptions.others > 0:
 		return human.Plural(int(c.exceptions.others), "pinned key moves", "pinned keys move") + " between other nodes."
-	case c.movesAny() && c.startsRebalance():
+	case c.movesAny() && c.startsRebalance() && (c.InSteps || c.Stopped):
 		return "No other key moves at once."
 	case c.movesAny() || c.drainsInSteps() || c.key != "":
 		return "No other key moves."
@@ -207,10 +212,22 @@ func (c *comparison) describeRebalance() string {
 		return ""
 	case c.returning() > 0:
 		return fmt.Sprintf("Then its own %s in steps.", human.Plural(c.returning(), "group returns", "groups return"))
-	case c.Stopped || c.After.Settings.Moves.WhenRequired:
+	case c.After.Settings.Moves.WhenRequired:
+		return "Existing groups stay on their nodes, unless you run 'roost rebalance start'."
+	case c.Stopped:
 		return "Groups with long connections stay until 'roost rebalance start'."
 	}
 	return "Then a rebalance evens out the nodes: groups with long connections move in steps."
+}
+
+// describeFilling describes how a broker that joins a pool with groups gets its share.
+func (c *comparison) describeFilling() string {
+	_, adds := c.Change.(core.AddNode)
+	poolHasGroups := slices.ContainsFunc(c.Loads, func(n core.NodeLoad) bool { return n.Groups > 0 })
+	if !adds || c.node == core.NoNode || !c.After.Settings.Moves.OnDisk || !poolHasGroups {
+		return ""
+	}
+	return fmt.Sprintf("%s gets all new groups until it has its share.", c.name(c.node))
 }
 
 func (c *comparison) describeUncertainty() string {
