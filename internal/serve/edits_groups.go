@@ -19,30 +19,26 @@ func (b *Balancer) checkBrokerDrain(c core.Change) error {
 		return nil
 	}
 	view := snapshot.Pool(hold.Pool)
-	if view == nil || !view.Settings.Moves.OnDisk {
+	if view == nil || !view.Settings.Moves.OnDisk || !b.keepsGroups(view, hold.Node) {
 		return nil
 	}
-	groups := b.stayingGroups(view, hold.Node)
-	if groups == 0 {
-		return nil
-	}
-	return &core.ChangeError{Code: core.CodeLastNode, Text: fmt.Sprintf("a drain would move %s off broker %q, without the sessions, queued messages "+
-		"and retained messages there; for maintenance, just stop the broker, and start it within %s; use --force to drain it anyway",
-		human.Count(groups, "group"), hold.Node, human.DurationExact(view.Settings.Moves.Grace))}
+	return &core.ChangeError{Code: core.CodeLastNode, Text: fmt.Sprintf("a drain would move the groups of broker %q without their sessions, queued messages "+
+		"and retained messages; for maintenance, just stop the broker, and start it within %s; use --force to drain it anyway, with --dry-run for a preview",
+		hold.Node, human.DurationExact(view.Settings.Moves.Grace))}
 }
 
-// stayingGroups returns the number of groups of a node, or 0 if they are leaving it already.
-func (b *Balancer) stayingGroups(view *core.PoolView, node core.NodeID) int {
+// keepsGroups reports whether a node has groups that are not leaving it already.
+func (b *Balancer) keepsGroups(view *core.PoolView, node core.NodeID) bool {
 	for i := range view.Nodes {
 		if n := &view.Nodes[i]; n.ID == node && n.AdminState != core.AdminUp {
-			return 0
+			return false
 		}
 	}
 	pools := b.Status().Pools
 	for i := range pools {
 		if pools[i].ID == view.ID {
-			return pools[i].LoadOf(node).Groups
+			return pools[i].LoadOf(node).Groups > 0
 		}
 	}
-	return 0
+	return false
 }
