@@ -238,7 +238,7 @@ routes:
 pools:
   waiting: { keeps: rooms, nodes: [ "w1=%[4]s" ], moves: { grace: 1h } }
   serving: { keeps: rooms, nodes: [ "v1=%[5]s" ], health: { probe: /healthz } }
-  full: { keeps: rooms, nodes: [ "f1=%[6]s" ], health: { probe: /healthz } }
+  full: { keeps: rooms, nodes: [ "f1=%[6]s" ], moves: when_needed, health: { probe: /healthz } }
   split: { keeps: rooms, nodes: [ "s1=%[2]s", "s2=%[3]s" ], moves: { %[7]s } }
   uneven: { keeps: rooms, nodes: [ "u1=%[2]s" ] }
 `, admin, nodes[0], nodes[1], doomed.addr, serving, full, splitMoves))

@@ -262,7 +262,9 @@ func hold(o *online, verb string) *cobra.Command {
 		Args:              arguments(1, 1),
 		ValidArgsFunction: o.completeNodes(0, 1),
 	}
+	forceUsage := "allow it for the last healthy node of the pool, or for one that serves tenants"
 	if verb == "drain" {
+		forceUsage = "allow it for the last healthy node of the pool, for one that serves tenants, or for an independent broker"
 		cmd.Short = "Stop new traffic to a node, and let its connections finish or move"
 		cmd.Long = "Drain stops new traffic to a node: its keys move to their next homes. Requests in flight and open connections stay\n" +
 			"until they end, or until --deadline. With --wait it returns when this balancer has none left at the node.\n\n" +
@@ -282,7 +284,7 @@ func hold(o *online, verb string) *cobra.Command {
 			"With --wait it returns when the node is drained."
 		cmd.Example = "  roost nodes down b"
 	}
-	cmd.Flags().BoolVar(&h.Force, "force", false, "allow it for the last healthy node of the pool, for one that serves tenants, or for an independent broker")
+	cmd.Flags().BoolVar(&h.Force, "force", false, forceUsage)
 	w.register(cmd.Flags(), "the node is drained")
 	cmd.PreRunE = func(cmd *cobra.Command, _ []string) error {
 		if cmd.Flags().Changed("deadline") {

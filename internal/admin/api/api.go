@@ -45,7 +45,7 @@ type Weight struct {
 // Hold drains a node or takes it down.
 type Hold struct {
 	Deadline string `json:"deadline,omitempty" example:"10m" doc:"how long existing connections may stay open, such as 10m; no limit if omitted"`
-	Force    bool   `json:"force,omitempty" doc:"allow the change even for the pool's last available node, for one that serves tenants, or for an independent broker with groups"`
+	Force    bool   `json:"force,omitempty" doc:"allow the change even for the pool's last available node, for one that serves tenants, or the drain of an independent broker"`
 }
 
 // Pin overrides a key's placement with either a list of nodes or a number of homes.

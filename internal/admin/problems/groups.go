@@ -24,7 +24,7 @@ func (f *finder) groups(p *core.PoolStatus) {
 		f.warnf("memory_full", subject, "Pool %s has more groups than it can track, so a new node takes sleeping groups or gets few new ones", p.ID).
 			fix("Shorten moves.remember, or split the pool.")
 	}
-	if m.Rebalance == "stopped" {
+	if m.Rebalance == "stopped" && !m.WhenRequired { // otherwise nothing is suspended
 		f.warnf("rebalance_stopped", subject, "The rebalance of pool %s is stopped", p.ID).fix("Resume it with 'roost rebalance start%s'.", flag)
 	}
 	if m.Surplus > 0 && m.Rebalance != "running" {

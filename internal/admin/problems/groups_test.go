@@ -66,3 +66,11 @@ func TestAdviceNamesWhatABrokerWouldLose(t *testing.T) {
 		}
 	}
 }
+
+func TestStoppedRebalanceIsNoProblemIfGroupsMoveOnlyWhenRequired(t *testing.T) {
+	for whenRequired, want := range map[bool]string{false: "warn rebalance_stopped", true: ""} {
+		if got := summary(findInRooms(core.MovesStatus{Rebalance: "stopped", WhenRequired: whenRequired})); got != want {
+			t.Errorf("with WhenRequired %v, problems = %q, want %q", whenRequired, got, want)
+		}
+	}
+}

@@ -8,13 +8,23 @@ import (
 
 // This file connects the tentative slots of the planner (moves/tentative.go) to the views and to the other balancers.
 
-// tableChange identifies a table and the one from which it was built.
-type tableChange struct{ before, after core.Digest }
+// ownChange identifies a table that this balancer has planned, and the one from which it was built.
+type ownChange struct {
+	before, after core.Digest
+	plannedAt     mono.Time
+}
+
+func (c *ownChange) is(before, after *core.Table) bool {
+	return c.before == before.Digest && c.after == after.Digest
+}
 
 // noteOwnChange records a table that this balancer has planned. With a shared store, it takes effect only later.
-func (b *tableBase) noteOwnChange(t *core.Table) {
-	if b.groups != nil && b.current != nil && t.Digest != b.current.Digest {
-		b.groups.ownChange = tableChange{b.current.Digest, t.Digest}
+func (b *tableBase) noteOwnChange(now mono.Time, t *core.Table) {
+	if b.groups == nil || b.current == nil || t.Digest == b.current.Digest {
+		return
+	}
+	if own := &b.groups.ownChange; !own.is(b.current, t) {
+		*own = ownChange{before: b.current.Digest, after: t.Digest, plannedAt: now}
 	}
 }
 
@@ -24,8 +34,12 @@ func (w *World) beginTentative(now mono.Time, p *pool, t *core.Table) {
 	if m == nil || p.table == nil {
 		return
 	}
-	isOwn := m.ownChange == tableChange{p.table.Digest, t.Digest}
-	if m.NoteChange(now, moves.Change{Before: p.table, After: t, Dead: p.view.Liveness, IsOwn: isOwn, ReportEvery: w.groupsGap}) {
+	change := moves.Change{Before: p.table, After: t, Dead: p.view.Liveness, ReportEvery: w.groupsGap}
+	if m.ownChange.is(p.table, t) {
+		change.PlannedAt = m.ownChange.plannedAt
+		m.ownChange = ownChange{}
+	}
+	if m.NoteChange(now, change) {
 		m.reportAt = now.Add(moves.ReportTentativeAfter)
 	}
 }

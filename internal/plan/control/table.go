@@ -67,7 +67,7 @@ func (w *World) planTables(now mono.Time, cluster string, pools []core.Pool, own
 		switch {
 		case err == nil:
 			plans[id] = made
-			base.noteOwnChange(made.table)
+			base.noteOwnChange(now, made.table)
 		case jobs[i].own:
 			errs = append(errs, err) // err names the pool
 		default:

@@ -127,3 +127,15 @@ func TestEndFillingSharesTheNewGroupsAgain(t *testing.T) {
 	f.run(5 * time.Second)
 	f.wantNewKeys("afterwards", 3, 0.2, 0.3)
 }
+
+func TestPinDoesNotHideASleepingGroupInItsRange(t *testing.T) {
+	f := newBrokers(t, 120)
+	sleeper := f.in.Hash.Sum([]byte("acme")) ^ 1
+	f.groups[sleeper] = 1
+	home := f.owner(sleeper)
+	f.disconnect(sleeper)
+	f.pin("acme", (home+1)%3, 1)
+	f.join(1)
+	f.run(2 * steadyAfter)
+	want(t, "owner of the sleeping group", f.owner(sleeper), home)
+}

@@ -51,15 +51,24 @@ func (p *Planner) lastUse(k core.KeyHash) (at mono.Time, remembered bool) {
 	return at, remembered
 }
 
-// rememberSlots adds the slots of all remembered ranges to p.used. The range of a key with an
-// exception does not occupy its slot, because that key is placed elsewhere.
+// placedElsewhere returns the ranges of the keys with an exception, which do not occupy their slots. Another group may share
+// such a range, and would move with its slot, so there are none if groups move only when required.
+func (p *Planner) placedElsewhere() map[core.KeyRange]bool {
+	if p.pool.Settings.WhenRequired {
+		return nil
+	}
+	ranges := map[core.KeyRange]bool{}
+	for ex := range exceptions(p.pool.Table) {
+		ranges[core.FineRange(ex.Key)] = true
+		ranges[core.FineRange(ex.Key).Coarse()] = true
+	}
+	return ranges
+}
+
+// rememberSlots adds the slots of the remembered ranges to p.used.
 func (p *Planner) rememberSlots() {
 	t := p.pool.Table
-	elsewhere := map[core.KeyRange]bool{}
-	for ex := range exceptions(t) {
-		elsewhere[core.FineRange(ex.Key)] = true
-		elsewhere[core.FineRange(ex.Key).Coarse()] = true
-	}
+	elsewhere := p.placedElsewhere()
 	known := len(p.used)
 	for _, slot := range p.used {
 		p.slots[slot].remembered = false

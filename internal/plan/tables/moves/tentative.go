@@ -1,6 +1,7 @@
 package moves
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -30,7 +31,7 @@ const (
 type Change struct {
 	Before, After *core.Table
 	Dead          *core.Liveness
-	IsOwn         bool          // this balancer has built After from Before
+	PlannedAt     mono.Time     // when this balancer has built After from Before; 0 if it has not
 	ReportEvery   time.Duration // the pause between the censuses that this balancer sends
 }
 
@@ -47,6 +48,7 @@ func (p *Planner) NoteChange(now mono.Time, c Change) bool {
 		return false
 	}
 	p.expireChanges(now)
+	knownUntil := cmp.Or(c.PlannedAt, now).Add(-c.ReportEvery - takeBackWithin) // the leader has seen the groups until then
 	slots := core.SlotSet{SlotBits: c.After.SlotBits}
 	for slot := range uint32(c.After.Slots()) {
 		k := firstKey(slot, slots.SlotBits)
@@ -55,7 +57,7 @@ func (p *Planner) NoteChange(now mono.Time, c Change) bool {
 			continue
 		}
 		u := p.slots[observed.SlotOf(k)]
-		looksEmpty := !u.occupied() || (u.appearedAt != 0 && now.Sub(u.appearedAt) < c.ReportEvery+takeBackWithin)
+		looksEmpty := !u.occupied() || (u.appearedAt != 0 && u.appearedAt > knownUntil)
 		if looksEmpty && p.changeOf(k) == nil {
 			slots.Add(slot)
 		}
@@ -129,7 +131,7 @@ func (p *Planner) changeOfUnit(u *unit) *tentativeChange {
 // firstOwner returns the node that must get an occupied unit back, or nil (rule 3).
 func (p *Planner) firstOwner(u *unit) *node {
 	c := p.changeOfUnit(u)
-	if c == nil || !c.IsOwn || p.now.Sub(c.at) > takeBackWithin {
+	if c == nil || c.PlannedAt == 0 || p.now.Sub(c.at) > takeBackWithin {
 		return nil
 	}
 	ref := c.previousOwner(firstKey(u.slot, p.pool.Table.SlotBits))

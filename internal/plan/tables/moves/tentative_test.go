@@ -16,14 +16,18 @@ func (f *fleet) reassign(node core.NodeRef, isOwn bool, keys ...core.KeyHash) {
 	}
 	before := f.Table
 	f.Table = place.Move(before, slots, nil)
-	f.NoteChange(f.now, Change{Before: before, After: f.Table, Dead: f.Dead, IsOwn: isOwn})
+	change := Change{Before: before, After: f.Table, Dead: f.Dead}
+	if isOwn {
+		change.PlannedAt = f.now
+	}
+	f.NoteChange(f.now, change)
 }
 
 // stepAndNote takes a step, and notes its change as control does.
 func (f *fleet) stepAndNote() {
 	before := f.Table
 	f.oneStep()
-	f.NoteChange(f.now, Change{Before: before, After: f.Table, Dead: f.Dead, IsOwn: true})
+	f.NoteChange(f.now, Change{Before: before, After: f.Table, Dead: f.Dead, PlannedAt: f.now})
 }
 
 func (f *fleet) isTentative(k core.KeyHash) bool {
@@ -110,4 +114,27 @@ func TestNoSlotIsTentativeInOtherPools(t *testing.T) {
 	f.count()
 	f.reassign(1, true, coming)
 	want(t, "tentative slots", f.Tentative(f.now), nil)
+}
+
+func TestSlotIsTakenBackAfterASlowCommit(t *testing.T) {
+	f, _, coming := twoBrokers(t)
+	change := Change{Before: f.Table, Dead: f.Dead, PlannedAt: f.now}
+	change.After = place.Move(f.Table, map[uint32]core.NodeRef{f.Table.SlotOf(coming): 1}, nil)
+	f.groups[coming] = 1
+	f.wait(2 * tentativeFor)
+	f.Table = change.After
+	f.NoteChange(f.now, change)
+	f.oneStep()
+	want(t, "owner", f.owner(coming), 0)
+}
+
+func TestEmptySlotsOfADeadBrokerReturnTentatively(t *testing.T) {
+	f, _, coming := twoBrokers(t)
+	f.setDead(0)
+	f.run(tentativeFor)
+	f.setDead()
+	want(t, "owner before the next table", f.owner(coming), 1)
+	f.stepAndNote()
+	want(t, "owner in the next table", f.owner(coming), 0)
+	want(t, "the slot is tentative", f.isTentative(coming), true)
 }
