@@ -36,7 +36,7 @@ pools:
     keeps: rooms
     nodes: [ %s ]
     health: { probe: mqtt }
-    moves: { %s }
+    moves: { when: needed, %s }
 gossip: { member: %s, listen: "%s", join: [ "%s" ], key: gossip.key }
 state: %[4]s
 admin: { listen: off, socket: %[4]s.sock }

@@ -1,7 +1,8 @@
 // Fleet measures how the cost of a Roost cluster grows with the number of MQTT devices. For each
 // fleet size it starts mosquitto brokers, balancers and clients in a new network namespace,
 // connects the devices, and then adds a broker, drains one and kills one. It prints a table, and
-// fails if memory, recovery time or gossip grew faster than the fleet.
+// fails if memory, recovery time or gossip grew faster than the fleet. The pool has
+// moves: when_needed, so the join starts a rebalance.
 //
 // All sizes use the numbers of processes that the largest needs under the descriptor limit.
 // Each group of devices is spread over all balancers. A step lasts until the devices report that all
@@ -62,7 +63,7 @@ func command(ctx context.Context) error {
 	sizes := flag.String("devices", "10000,100000", "fleet sizes, separated by commas")
 	flag.IntVar(&o.GroupSize, "group-size", 20, "devices in each group")
 	flag.StringVar(&o.Roost, "roost", "bin/roost", "path of the roost binary")
-	flag.StringVar(&o.Moves, "moves", "rate: 500/s", "contents of the pool's moves block, such as 'rate: 500/s, per_minute: 50%'")
+	flag.StringVar(&o.Moves, "moves", "rate: 500/s", "settings for the pool's moves block besides 'when: needed', such as 'rate: 500/s, per_minute: 50%'")
 	flag.IntVar(&o.Ramp, "ramp", 2500, "most devices that connect for the first time in a second")
 	flag.DurationVar(&o.Timeout, "timeout", 3*time.Minute, "time limit of each step")
 	flag.BoolVar(&o.Keep, "keep", false, "keep configurations and logs after a successful run too")

@@ -49,7 +49,7 @@ func compareSizes(ctx context.Context, o options) error {
 	if err != nil {
 		return err
 	}
-	fmt.Printf("descriptor limit %d: %d balancers, %d brokers and one that joins, %d client processes; moves: { %s }\n",
+	fmt.Printf("descriptor limit %d: %d balancers, %d brokers and one that joins, %d client processes; moves: { when: needed, %s }\n",
 		fileLimit, l.Balancers, l.Brokers, l.Clients, o.Moves)
 	var results []result
 	for _, devices := range o.Sizes {
