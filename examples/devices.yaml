@@ -1,5 +1,6 @@
 # All clients of an organisation use the same server: sensors by MQTT, apps by WebSocket or HTTP, and meters by a custom protocol.
-# When servers join, drain or fail, whole organisations move. See docs/uses/devices.md.
+# The servers share nothing, so an organisation moves only if its server fails or is drained. For servers that share their state,
+# see clustered.yaml. docs/uses/devices.md explains both.
 listeners:
   mqtt: { address: ":1883", protocol: tcp }
   web: { address: ":8080" }

@@ -217,8 +217,8 @@ pools:
     keeps: rooms
     strict: true # in a network partition, only one side accepts new clients
     hold_for: 3s # how long requests wait while the balancers agree on their node's health
-    moves: # or: off, when_idle or when_required
-      when: needed
+    moves: # or: off, when_required, when_needed or when_idle
+      when: needed # only for nodes that share their state; the default is required
       grace: 30s # how long groups wait for their failed node to return
       remember: 24h # how long a group without connections keeps its node
       rate: 500/s # an explicit rate also limits new connections

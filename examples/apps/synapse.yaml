@@ -52,5 +52,6 @@ pools:
   main: { nodes: [ "10.0.1.1:8008" ], health: &health { probe: /health } }
   first-sync: { nodes: [ "10.0.2.1:8083", "10.0.2.2:8083" ], keeps: cache, spread: off, health: *health, limits: &slow { head_timeout: 10m } }
   sync: { nodes: [ "10.0.3.1:8083", "10.0.3.2:8083", "10.0.3.3:8083" ], keeps: cache, spread: off, health: *health, limits: *slow }
-  rooms: { nodes: [ "10.0.4.1:8083", "10.0.4.2:8083", "10.0.4.3:8083" ], keeps: rooms, health: *health }
+  # The workers share a database, so a room can move without loss.
+  rooms: { nodes: [ "10.0.4.1:8083", "10.0.4.2:8083", "10.0.4.3:8083" ], keeps: rooms, moves: when_needed, health: *health }
   federation: { nodes: [ "10.0.5.1:8083", "10.0.5.2:8083" ], keeps: sessions, health: *health }

@@ -1,5 +1,6 @@
 # Three servers without a dedicated balancer: each runs Roost next to its broker. A device may connect to any server, and
-# reaches its organisation's broker. If a server fails, its devices connect to another server, and its groups get new brokers.
+# reaches its organisation's broker. If a server fails, its devices connect to another server. The organisations of its broker wait
+# for it during moves.grace, because their sessions are stored there, and then get new brokers.
 # Devices need a way to find a live server: a list, a DNS name with three addresses, or floating addresses (keepalived).
 #
 #   roost keygen > gossip.key                          # once; copy it to all three
