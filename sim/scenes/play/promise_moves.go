@@ -26,7 +26,6 @@ func (o *observer) mayMove(u *user, from, to *process) bool {
 	if !from.alive() || from.closing || (forfeitedAt > 0 && forfeitedAt+verdictLasts > u.servedAt) {
 		return true
 	}
-	// Rooms return to a node that has lost them, and a join starts a rebalance.
-	hasJoin := len(o.nodes) > o.Scene.Nodes
-	return o.Scene.Kind == scene.Rooms && (hasJoin || o.historyOf(to.node).forfeitedAt > 0)
+	// Rooms return to a node that has lost them.
+	return o.Scene.Kind == scene.Rooms && o.historyOf(to.node).forfeitedAt > 0
 }
