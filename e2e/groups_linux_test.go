@@ -15,7 +15,7 @@ import (
 // balancers join, fail and upgrade. After each step, every group must be on one node and every client must receive its messages.
 func TestGroupsOfRealClientsStayTogether(t *testing.T) {
 	t.Parallel()
-	s := startGroups(t, groupsSetup{nodes: 3, spares: 1, mosquitto: true})
+	s := startGroups(t, groupsSetup{nodes: 3, spares: 1, mosquitto: true, when: "needed"})
 	s.startDevices(t, s.evenGroups(t, 8), 7, allClients)
 	before := s.settle(t)
 	step := func(name string, may func(device, bool) int, do func(t *testing.T)) {
@@ -154,7 +154,7 @@ func TestNodeUnderMemoryPressureShedsGroups(t *testing.T) {
 func BenchmarkGroupsOfFullNode(b *testing.B) { benchmark(b, relieveFullNode) }
 
 func relieveFullNode(t testing.TB) {
-	s := startGroups(t, groupsSetup{nodes: 3, health: "probe: /health, port: web"})
+	s := startGroups(t, groupsSetup{nodes: 3, health: "probe: /health, port: web", when: "needed"})
 	s.startDevices(t, s.evenGroups(t, 30), 6, goClients)
 	before := s.settle(t)
 	get(t, s.web, "http://"+s.hosts["n2"].ip+":8081/fill/0.4")

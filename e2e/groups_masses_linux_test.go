@@ -47,7 +47,7 @@ func TestAFifthNodeTakesAFifthOf6000Devices(t *testing.T) {
 func BenchmarkGroupsOfNewNode(b *testing.B) { benchmark(b, addFifthNode) }
 
 func addFifthNode(t testing.TB) {
-	s := startMasses(t, groupsSetup{nodes: 4, spares: 1})
+	s := startMasses(t, groupsSetup{nodes: 4, spares: 1, when: "needed"})
 	s.startDevices(t, groupNames(0, massGroups), massGroupSize, goClients)
 	before := s.settle(t)
 	t.Logf("devices by node: %v, after %d refusals", before.loads(), before.refusals())

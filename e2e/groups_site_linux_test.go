@@ -98,6 +98,7 @@ type groupsSetup struct {
 	nodes, spares int  // nodes are in the pool; spares run outside it
 	mosquitto     bool // on n1, n3 and so on
 	owner, health string
+	when          string // moves.when; "" for the default
 	grace         time.Duration
 	auto, text    string // additional settings for the MQTT and WebSocket routes, and for the meters' route
 }
@@ -119,12 +120,16 @@ func startGroups(t testing.TB, setup groupsSetup) *deviceSite {
 		s.startServer(t, node)
 		addrs = append(addrs, s.hosts[node].ip+":1884")
 	}
+	moves := fmt.Sprintf("rate: %d/s, grace: %v", moveRate, setup.grace)
+	if setup.when != "" {
+		moves += ", when: " + setup.when
+	}
 	s.addMembers(t, balancers)
 	for _, m := range s.members {
 		m.web, m.nodes = ":8080", nodeList(addrs[:setup.nodes]...)
 		m.config = strings.NewReplacer("AUTO", setup.auto, "TEXT", setup.text).Replace(groupsConfig)
-		m.more = fmt.Sprintf("    keeps: rooms\n    strict: %t\n    health: { %s }\n    moves: { rate: %d/s, grace: %v }\n",
-			setup.owner == "strict", cmp.Or(setup.health, "probe: mqtt, port: mqtt"), moveRate, setup.grace)
+		m.more = fmt.Sprintf("    keeps: rooms\n    strict: %t\n    health: { %s }\n    moves: { %s }\n",
+			setup.owner == "strict", cmp.Or(setup.health, "probe: mqtt, port: mqtt"), moves)
 	}
 	boot(t, s.members...)
 	s.awaitCluster(t)
@@ -307,10 +312,10 @@ func (s *deviceSite) callRoll(t testing.TB, word string) {
 	}
 }
 
-// moving describes a balancer's pending moves. It returns "" if no balancer has any.
-func (s *deviceSite) moving(t testing.TB) string {
+// pendingMoves describes a balancer's pending moves. It returns "" if no balancer has any.
+func pendingMoves(t testing.TB, members []*member) string {
 	t.Helper()
-	for _, m := range s.members {
+	for _, m := range members {
 		if moves := m.status(t).Pools[0].Moves; moves == nil || moves.Rebalance != "idle" || moves.Strays+moves.Waiting > 0 || moves.Paused ||
 			slices.ContainsFunc(moves.Nodes, func(n core.NodeLoad) bool { return n.Returning > 0 }) {
 			return fmt.Sprintf("%s reports the moves %+v, want none pending", m.name, moves)
@@ -334,7 +339,7 @@ func (s *deviceSite) settle(t testing.TB) roll {
 				problem = "device has not received its server's broadcast: " + d.String()
 			}
 		}
-		if why := s.moving(t); why != "" {
+		if why := pendingMoves(t, s.members); why != "" {
 			return why
 		}
 		if problem != "" && time.Since(called) > time.Second { // a write also makes a server notice dead connections
@@ -393,15 +398,16 @@ func (s *deviceSite) join(t testing.TB, node string) {
 	s.awaitDevicesAt(t, node)
 }
 
-// drain drains a node and checks that no device is left on it. It reads the kernel's socket table, because the server's log may lag.
-func (s *deviceSite) drain(t testing.TB, node string) {
+// drain drains a node, with further flags for the command, and checks that no device is left on it. It reads the kernel's socket table,
+// because the server's log may lag.
+func (s *deviceSite) drain(t testing.TB, node string, flags ...string) {
 	t.Helper()
 	began := time.Now()
 	had := s.roll().loads()[node]
 	if had == 0 {
 		t.Fatalf("%s has no connections before the drain, want some", node)
 	}
-	s.members[0].must(t, "nodes", "drain", node, "--wait", "--timeout", "50s")
+	s.members[0].must(t, append([]string{"nodes", "drain", node, "--wait", "--timeout", "50s"}, flags...)...)
 	r := s.roll()
 	out, err := s.hosts[node].command("ss", "-Htn", "state", "established").Output()
 	if err != nil {

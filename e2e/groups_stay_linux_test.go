@@ -8,6 +8,7 @@ import (
 	"io"
 	"maps"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -21,10 +22,16 @@ import (
 	"roost/internal/testkit/waittest"
 )
 
-// TestGroupsStayWithTheirBrokers pauses and restarts brokers, with and without a drain. Every group must end on its original broker.
+// TestGroupsStayWithTheirBrokers pauses and restarts brokers, with and without a drain. Every group must end on its original broker,
+// even in a pool that rebalances.
 func TestGroupsStayWithTheirBrokers(t *testing.T) {
 	t.Parallel()
-	s := startGroups(t, groupsSetup{nodes: 3, mosquitto: true, grace: 30 * time.Second})
+	t.Run("default", func(t *testing.T) { t.Parallel(); restartBrokers(t, "", "--force") })
+	t.Run("when_needed", func(t *testing.T) { t.Parallel(); restartBrokers(t, "needed") })
+}
+
+func restartBrokers(t *testing.T, when string, drainFlags ...string) {
+	s := startGroups(t, groupsSetup{nodes: 3, mosquitto: true, when: when, grace: 30 * time.Second})
 	s.startDevices(t, groupNames(0, 30), 3, "paho") // uneven, so that a rebalance would move some
 	before := s.settle(t)
 	began, _ := before.homes()
@@ -61,7 +68,7 @@ func TestGroupsStayWithTheirBrokers(t *testing.T) {
 	check("a restart")
 
 	for _, node := range []string{"n1", "n2", "n3"} {
-		s.drain(t, node)
+		s.drain(t, node, drainFlags...)
 		s.killServer(node)
 		s.startServer(t, node)
 		s.members[0].must(t, "nodes", "undrain", node)
@@ -216,12 +223,21 @@ func TestFullNodeKeepsItsConnectionsAndGetsNoNewGroups(t *testing.T) {
 
 func TestIdleGroupsStayThroughARestartAndAJoin(t *testing.T) {
 	t.Parallel()
+	for name, pool := range map[string]string{"default": "keeps: rooms", "when_needed": "keeps: rooms, moves: when_needed"} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			joinBesideIdleGroups(t, pool)
+		})
+	}
+}
+
+func joinBesideIdleGroups(t *testing.T, pool string) {
 	a := startLineNode(t, "a")
 	b := startLineNode(t, "b")
 	c := startLineNode(t, "c")
 	state := shortDir(t)
 	admin := porttest.Free(t)
-	file := fileWith(t, strings.ReplaceAll(fmt.Sprintf(linesConfig, "a="+a.addr+", b="+b.addr, "keeps: rooms"), "ADMIN", admin))
+	file := fileWith(t, strings.ReplaceAll(fmt.Sprintf(linesConfig, "a="+a.addr+", b="+b.addr, pool), "ADMIN", admin))
 	lb := launchIn(t, 1, state, admin, "-c", file)
 	keys := groupNames(0, 100)
 	began := nodesOfKeys(t, lb.addr, keys)
@@ -237,6 +253,64 @@ func TestIdleGroupsStayThroughARestartAndAJoin(t *testing.T) {
 	})
 	if woke := nodesOfKeys(t, lb.addr, keys); !maps.Equal(woke, began) {
 		t.Errorf("after a restart and a join, the idle groups are on %v, want their original nodes %v", woke, began)
+	}
+}
+
+// TestJoinEmptiesNoWebSocketRoom adds a node to a pool with default settings. A second pool has moves: when_needed, and the end of its
+// rebalance shows that the first has had the time to move rooms.
+func TestJoinEmptiesNoWebSocketRoom(t *testing.T) {
+	t.Parallel()
+	const roomCount, guests = 24, 2
+	nodes, heard := rooms(t, 3)
+	lb := serveConfig(t, 1, fmt.Sprintf(`
+admin: { listen: ADMIN }
+listeners: { web: { address: "127.0.0.1:0" } }
+routes:
+  - { match: { path: "/rooms/default/{room}" }, key: "{room}", pool: default }
+  - { match: { path: "/rooms/shared/{room}" }, key: "{room}", pool: shared }
+pools:
+  default: { keeps: rooms, nodes: [ n1=%[1]s, n2=%[2]s ] }
+  shared: { keeps: rooms, nodes: [ n1=%[1]s, n2=%[2]s ], moves: when_needed }
+`, nodes[0], nodes[1]))
+	enter := func(pool, room string) (node string) {
+		conn := dialRoom(t, lb.url("/rooms/"+pool+"/"+room))
+		conn.CloseRead(t.Context()) // answers the close frame of a move
+		t.Cleanup(func() { conn.CloseNow() })
+		return (<-heard.sockets).node
+	}
+	movesOf := func(pool core.PoolID) *core.MovesStatus {
+		pools := lb.status(t).Pools
+		return pools[slices.IndexFunc(pools, func(p core.PoolStatus) bool { return p.ID == pool })].Moves
+	}
+	began := map[string]string{}
+	for _, room := range groupNames(0, roomCount) {
+		for range guests {
+			began[room] = enter("default", room)
+			enter("shared", room)
+		}
+	}
+	waittest.For(t, "the balancer has counted all guests", func() bool {
+		return movesOf("default").Connections == roomCount*guests && movesOf("shared").Connections == roomCount*guests
+	})
+
+	lb.must(t, "nodes", "add", "n3="+nodes[2], "--pool", "default", "--wait")
+	lb.must(t, "nodes", "add", "n3="+nodes[2], "--pool", "shared")
+	waittest.For(t, "the pool with moves: when_needed has rebalanced", func() bool {
+		moves := movesOf("shared")
+		return moves.Moved > 0 && moves.Rebalance == "idle"
+	})
+	for len(heard.closes) > 0 {
+		if path := (<-heard.closes).path; strings.HasPrefix(path, "/rooms/default/") {
+			t.Errorf("the join disconnected a guest of %s, want all to stay", path)
+		}
+	}
+	for room, node := range began {
+		if got := enter("default", room); got != node {
+			t.Errorf("after the join, a new guest of room %s reached %s, want %s", room, got, node)
+		}
+	}
+	if !slices.ContainsFunc(groupNames(100, 140), func(room string) bool { return enter("default", room) == "n3" }) {
+		t.Error("the new node got none of 40 new rooms, want at least one")
 	}
 }
 

@@ -71,12 +71,18 @@ var fullNodes = keepsEvent{name: "full nodes", settings: twoAtOnce, run: func(s 
 }}
 
 var nodeAdded = keepsEvent{name: "node added", settings: map[string]string{"": fastRecovery}, run: func(s *keepsSite) {
-	s.change("nodes", fmt.Sprintf(`{"name": %q, "address": %q}`, addedNode, s.startNode(addedNode).addr))
-	s.awaitNode(addedNode, "in service", inService)
-	s.awaitRooms("a room is on the new node", func(rooms []*keepsVisitor) bool {
-		return slices.ContainsFunc(rooms, func(v *keepsVisitor) bool { return v.roomNode() == addedNode })
-	})
+	s.addNode()
+	time.Sleep(afterJoin)
+	s.awaitRooms("", func([]*keepsVisitor) bool { return true })
 }}
+
+var nodeAddedWhenNeeded = keepsEvent{name: "node added with when_needed", settings: map[string]string{"": fastRecovery, "rooms": "moves: when_needed"},
+	run: func(s *keepsSite) {
+		s.addNode()
+		s.awaitRooms("a room is on the new node", func(rooms []*keepsVisitor) bool {
+			return slices.ContainsFunc(rooms, func(v *keepsVisitor) bool { return v.roomNode() == addedNode })
+		})
+	}}
 
 var nodeDrained = keepsEvent{name: "node drained", run: func(s *keepsSite) {
 	s.drain("{}")
@@ -268,6 +274,11 @@ func (s *keepsSite) change(path, body string) {
 			s.t.Fatalf("POST %s in pool %s: status %d, body %q; want 2xx", path, p.name, status, text)
 		}
 	}
+}
+
+func (s *keepsSite) addNode() {
+	s.change("nodes", fmt.Sprintf(`{"name": %q, "address": %q}`, addedNode, s.startNode(addedNode).addr))
+	s.awaitNode(addedNode, "in service", inService)
 }
 
 func (s *keepsSite) drain(body string) {

@@ -159,3 +159,9 @@ func dialRoom(t testing.TB, url string) *websocket.Conn {
 	}
 	return conn
 }
+
+// A test watches this long for a move that must not happen. A pool with moves: when_needed would begin the move in that time.
+const (
+	plannerSteps = 3 * time.Second
+	afterJoin    = 5*time.Second + plannerSteps // a new node must first stay healthy for 5 s
+)
