@@ -108,7 +108,7 @@ e2e: ## the end-to-end tests that make test leaves out; ARGS='-run Name' selects
 	$(GO) run ./testrun $(ARGS) e2e
 
 .PHONY: qualify
-qualify: ## trial releases for all platforms, the renamed module, real failovers, 2,000 scenes, and the replays of TRACES; not part of CI
+qualify: ## trial releases for all platforms, the renamed module, real failovers, a broker's reboot, 2,000 scenes, and the replays of TRACES; not part of CI
 	$(if $(TRACES),ROOST_TRACES='$(abspath $(TRACES))' $(GO) test -count=1 -timeout 60m -run '^TestPublished' ./bench/replay,@echo "SKIP: the replays of public traces need TRACES=dir")
 	.ci/compile platforms
 	$(GO) run ./testrun $(ARGS) qualify

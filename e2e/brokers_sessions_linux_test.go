@@ -25,14 +25,16 @@ const (
 	mqttSubscribe = 0x82
 	mqttSuback    = 0x90
 	mqttDuplicate = 0x08 // a flag of mqttPublish
+	mqttRetain    = 0x01 // a flag of mqttPublish
 )
 
 // mqttFleet is a set of MQTT devices with persistent sessions. It records which messages were acknowledged and which arrived.
 type mqttFleet struct {
-	name    string // the prefix of its client IDs and topics
-	from    *host
-	address string
-	running sync.WaitGroup
+	name       string // the prefix of its client IDs and topics
+	from       *host
+	address    string // for the devices that grow adds
+	maxBackoff time.Duration
+	running    sync.WaitGroup
 
 	mu        sync.Mutex // guards all below, and the devices
 	random    *rand.Rand
@@ -44,23 +46,26 @@ type mqttFleet struct {
 	connected time.Time // of the latest login
 }
 
-// mqttDevice subscribes to the topic that equals its client ID. It reconnects with a backoff of 1 to 16 s, and then repeats its
-// unacknowledged messages.
+// mqttDevice subscribes to the topic that equals its client ID. It reconnects with a backoff that begins at 1 s, and then repeats
+// its unacknowledged messages.
 type mqttDevice struct {
-	id, user   string
-	conn       net.Conn // nil unless it is logged in
-	subscribed bool
-	lastID     uint16
-	pending    map[uint16]mqttMessage
+	id, user    string
+	address     string
+	conn        net.Conn // nil unless it is logged in
+	subscribed  bool     // at least once
+	subscribing bool     // it waits for a SUBACK
+	lastID      uint16
+	pending     map[uint16]mqttMessage
 }
 
 type mqttMessage struct {
 	number int
+	flags  byte
 	body   []byte
 }
 
 func newMQTTFleet(t testing.TB, name string, from *host, address string) *mqttFleet {
-	f := &mqttFleet{name: name, from: from, address: address, random: rand.New(rand.NewPCG(1, 0)),
+	f := &mqttFleet{name: name, from: from, address: address, maxBackoff: 16 * time.Second, random: rand.New(rand.NewPCG(1, 0)),
 		byUser: map[string][]*mqttDevice{}, acked: map[int]bool{}, received: map[int]bool{}}
 	t.Cleanup(f.running.Wait)
 	return f
@@ -71,14 +76,21 @@ func (f *mqttFleet) grow(ctx context.Context, user string, size int) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	for len(f.byUser[user]) < size {
-		d := &mqttDevice{id: fmt.Sprint(f.name, "-", len(f.devices)), user: user, pending: map[uint16]mqttMessage{}}
-		f.devices = append(f.devices, d)
-		f.byUser[user] = append(f.byUser[user], d)
+		d := f.add(user, f.address)
 		delay := time.Duration(f.random.Int64N(int64(10 * time.Second)))
 		f.running.Go(func() { f.run(ctx, d, delay) })
 	}
 }
 
+// add creates a device without connecting it. The caller must hold f.mu.
+func (f *mqttFleet) add(user, address string) *mqttDevice {
+	d := &mqttDevice{id: fmt.Sprint(f.name, "-", len(f.devices)), user: user, address: address, pending: map[uint16]mqttMessage{}}
+	f.devices = append(f.devices, d)
+	f.byUser[user] = append(f.byUser[user], d)
+	return d
+}
+
+// run connects a device after a delay, and keeps it connected until ctx is done.
 func (f *mqttFleet) run(ctx context.Context, d *mqttDevice, delay time.Duration) {
 	for {
 		select {
@@ -86,14 +98,14 @@ func (f *mqttFleet) run(ctx context.Context, d *mqttDevice, delay time.Duration)
 			return
 		case <-time.After(delay):
 		}
-		if conn, err := f.from.dial(ctx, "tcp", f.address); err == nil {
+		if conn, err := f.from.dial(ctx, "tcp", d.address); err == nil {
 			stop := context.AfterFunc(ctx, func() { conn.Close() })
 			f.serve(d, conn)
 			stop()
 			conn.Close()
 		}
 		f.mu.Lock()
-		delay = min(max(2*delay, time.Second), 16*time.Second)
+		delay = min(max(2*delay, time.Second), f.maxBackoff)
 		if d.conn != nil {
 			delay = time.Second
 		}
@@ -129,7 +141,7 @@ func (f *mqttFleet) serve(d *mqttDevice, conn net.Conn) {
 func (f *mqttFleet) handle(d *mqttDevice, conn net.Conn, kind byte, body []byte) bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	switch kind &^ mqttDuplicate {
+	switch kind &^ (mqttDuplicate | mqttRetain) {
 	case mqttConnack:
 		if body[1] != 0 {
 			return false
@@ -137,17 +149,20 @@ func (f *mqttFleet) handle(d *mqttDevice, conn net.Conn, kind byte, body []byte)
 		conn.SetReadDeadline(time.Time{})
 		d.conn = conn
 		f.connected = time.Now()
-		if hasSession := body[0] == 1; !hasSession || !d.subscribed {
+		hasSession := body[0] == 1
+		d.subscribing = d.subscribing || !hasSession || !d.subscribed
+		if d.subscribing {
 			conn.Write(mqttPacket(mqttSubscribe, []byte{0xff, 0xff}, mqttString(d.id), []byte{1}))
 		}
 		for _, m := range d.pending {
-			conn.Write(mqttPacket(mqttPublish|mqttDuplicate, m.body))
+			conn.Write(mqttPacket(mqttPublish|mqttDuplicate|m.flags, m.body))
 		}
 	case mqttSuback:
 		if body[2] != 1 {
 			return false
 		}
 		d.subscribed = true
+		d.subscribing = false
 	case mqttPuback:
 		id := binary.BigEndian.Uint16(body)
 		if m, ok := d.pending[id]; ok {
@@ -173,14 +188,18 @@ func (f *mqttFleet) publish() {
 	d := f.devices[f.random.IntN(len(f.devices))]
 	members := f.byUser[d.user]
 	to := members[(slices.Index(members, d)+1+f.random.IntN(len(members)-1))%len(members)]
-	if d.conn == nil || !to.subscribed {
-		return
+	if d.conn != nil && to.subscribed {
+		f.send(d, to, 0)
 	}
+}
+
+// send publishes the next message from d, which must be logged in, to the topic of another device. The caller must hold f.mu.
+func (f *mqttFleet) send(d, to *mqttDevice, flags byte) {
 	f.sent++
 	d.lastID++
 	body := fmt.Appendf(binary.BigEndian.AppendUint16(mqttString(to.id), d.lastID), "%200d", f.sent)
-	d.pending[d.lastID] = mqttMessage{f.sent, body}
-	d.conn.Write(mqttPacket(mqttPublish, body))
+	d.pending[d.lastID] = mqttMessage{f.sent, flags, body}
+	d.conn.Write(mqttPacket(mqttPublish|flags, body))
 }
 
 // unsettled describes why the fleet is not yet stable, or returns "" if all devices have been online for the given time.

@@ -18,8 +18,9 @@ var (
 		"TestFunctionsStayTogetherBehindFnlb",                              // fnlb
 	}
 
-	// qualifyTests build releases and packages, or wait for a real failover. Only make qualify runs them.
-	qualifyTests = []string{"TestARelease", "TestTheModuleCanBeRenamed", "TestPatroniExampleWithPatroni", "TestPairExampleWithKeepalived"}
+	// qualifyTests build releases and packages, or wait for a real failover or reboot. Only make qualify runs them.
+	qualifyTests = []string{"TestARelease", "TestTheModuleCanBeRenamed", "TestPatroniExampleWithPatroni", "TestPairExampleWithKeepalived",
+		"TestBrokersLoseNoMessageWithRealisticTimes"}
 
 	// aloneTests need both cores, or limit the time of a request. They run one at a time, after the others.
 	aloneTests = []string{
@@ -36,6 +37,8 @@ var (
 	// slowTests and slowPackages start first, so that they do not delay the end of a suite.
 	slowTests = []string{
 		"TestARelease",
+		"TestBrokersLoseNoMessageWithRealisticTimes",
+		"TestBrokersLoseNoMessage",
 		"TestUpgradeChainsWorkWithTheReleasedVersion",
 		"TestStoredDataOfEveryReleaseOpens",
 		"TestFailingNodeSourcesFailNoRequest",

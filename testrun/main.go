@@ -30,7 +30,7 @@ const suites = `
   long       the tests that -short skips or shortens
   race       unit and contract tests under the race detector
   e2e        the other end-to-end tests, with the first and the latest release
-  qualify    trial releases, the renamed module, and real failovers
+  qualify    trial releases, the renamed module, real failovers, and a broker's reboot
   properties only the property tests, to try another -seed
 `
 
