@@ -3,6 +3,7 @@ package e2e
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 	"time"
@@ -52,7 +53,7 @@ func loseNoMessage(t *testing.T, times brokerTimes) {
 		s.awaitCommands()
 		logins, moved := s.logins.flush()
 		if len(moved) > 0 {
-			t.Errorf("%s: %d organisations changed their broker, want none: %q", name, len(moved), moved[:min(len(moved), 10)])
+			t.Errorf("%s: %d organisations changed their broker, want none:\n%s", name, len(moved), strings.Join(moved[:min(len(moved), 5)], "\n"))
 		}
 		t.Logf("%s: took %v, with %d organisations at its end", name, time.Since(began).Round(time.Second), len(s.all()))
 		return logins

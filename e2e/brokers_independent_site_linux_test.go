@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
-	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -26,8 +25,8 @@ log_timestamp false
 user root
 `
 
-// mosquittoLogin matches the log line of a login, and captures the organisation.
-var mosquittoLogin = regexp.MustCompile(`^New client connected from .* u'(org\d+)/`)
+// mosquittoLogin matches the log line of a login, and captures the balancer's address and the organisation.
+var mosquittoLogin = regexp.MustCompile(`^New client connected from ([\d.]+):.* u'(org\d+)/`)
 
 // brokerSite has three balancers with the manual's first file, independent mosquitto brokers, and organisations of MQTT clients. It
 // learns the broker of an organisation from the brokers' logs, and the fate of a message from the clients.
@@ -65,17 +64,26 @@ type mqttClient struct {
 	disconnect func() // nil while it sleeps
 }
 
-// brokerLogins lists the broker of each login, by organisation.
+type brokerLogin struct {
+	broker, from string
+	at           time.Time
+}
+
+func (l brokerLogin) String() string {
+	return fmt.Sprintf("%s from %s at %s", l.broker, l.from, l.at.Format("15:04:05.000"))
+}
+
+// brokerLogins lists the logins of each organisation.
 type brokerLogins struct {
 	mu    sync.Mutex
-	byOrg map[string][]string
+	byOrg map[string][]brokerLogin
 }
 
 func (l *brokerLogins) record(broker, line string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if m := mosquittoLogin.FindStringSubmatch(line); m != nil {
-		l.byOrg[m[1]] = append(l.byOrg[m[1]], broker)
+		l.byOrg[m[2]] = append(l.byOrg[m[2]], brokerLogin{broker, m[1], time.Now()})
 	}
 }
 
@@ -84,7 +92,7 @@ func (l *brokerLogins) latest(org string) string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if all := l.byOrg[org]; len(all) > 0 {
-		return all[len(all)-1]
+		return all[len(all)-1].broker
 	}
 	return ""
 }
@@ -96,11 +104,10 @@ func (l *brokerLogins) flush() (logins int, moved []string) {
 	defer l.mu.Unlock()
 	for org, all := range l.byOrg {
 		logins += len(all) - 1
-		path := slices.Compact(all)
-		if len(path) > 1 {
-			moved = append(moved, org+": "+strings.Join(path, " to "))
+		if slices.ContainsFunc(all, func(login brokerLogin) bool { return login.broker != all[0].broker }) {
+			moved = append(moved, fmt.Sprint(org, " logged in at ", all))
 		}
-		l.byOrg[org] = path[len(path)-1:]
+		l.byOrg[org] = all[len(all)-1:]
 	}
 	slices.Sort(moved)
 	return logins, moved
@@ -112,7 +119,7 @@ func newBrokerSite(t *testing.T, binary string) *brokerSite {
 	balancers := []string{"lb1", "lb2", "lb3"}
 	brokers := []string{"b1", "b2", "b3", "b4", "b5"}
 	s := &brokerSite{site: newSite(t, slices.Concat(balancers, brokers, []string{"clients"})...), brokers: map[string]*persistentBroker{}}
-	s.logins.byOrg = map[string][]string{}
+	s.logins.byOrg = map[string][]brokerLogin{}
 	for _, name := range brokers {
 		s.brokers[name] = &persistentBroker{config: fileWith(t, fmt.Sprintf(persistentMosquitto, t.TempDir()))}
 		s.startBroker(name)
