@@ -18,6 +18,10 @@ const (
 	// balancer sees other requests, so only checks and failed connections can give a room another owner.
 	RoomsFollowChecks Exception = "rooms follow checks"
 
+	// RoomsStay: a rollout has left the rooms unevenly spread, and status reports that. Only an operator may even them out,
+	// because a room that moves loses its state.
+	RoomsStay Exception = "rooms stay after a rollout"
+
 	// LikeOverload: a session's node hangs but passes its checks, and its clients give up before Roost's timeout. An
 	// overloaded node looks the same. Its users would be logged out, and take the overload to the next node.
 	LikeOverload Exception = "like an overload"
@@ -171,6 +175,13 @@ func (o *observer) exceptionForCalm(p statusPeriod) Exception {
 }
 
 func (o *observer) exceptionForAlarm(codes []string) Exception {
+	hadRollout := len(o.nodes) > o.Scene.Nodes
+	if hadRollout && slices.Contains(codes, "groups_uneven") {
+		codes = slices.DeleteFunc(slices.Clone(codes), func(code string) bool { return code == "groups_uneven" })
+		if len(codes) == 0 {
+			return RoomsStay
+		}
+	}
 	isOther := func(code string) bool { return code != "node_suspect" && code != "node_unhealthy" }
 	return exceptIf(!slices.ContainsFunc(codes, isOther) && o.now > o.faultsEnd(), Probation)
 }
