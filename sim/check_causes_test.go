@@ -124,6 +124,9 @@ func (f *fleet) ownerIn(p *core.PoolView, g *group) *node {
 func (f *fleet) checkOwners(b *balancer, next *core.Snapshot) {
 	was, is := b.lastPool, &next.Pools[0]
 	b.lastPool = is
+	if was != nil && is.Table.SlotBits > was.Table.SlotBits {
+		f.grownAt = f.now
+	}
 	if f.onSnapshot != nil {
 		f.onSnapshot(b, is)
 	}

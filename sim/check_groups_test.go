@@ -73,6 +73,9 @@ func (f *fleet) leaderPlaces(b *balancer, g *group) bool {
 	if slices.ContainsFunc(g.batches, func(d *batch) bool { return d.node != nil }) {
 		return false // these devices join the others
 	}
+	if f.now.Sub(f.grownAt) < time.Second {
+		return false // its slot may have been part of a shared one, and the next step has yet to move it
+	}
 	t, dead := b.devicePool().Table, b.devicePool().Liveness
 	return t.Owner(dead, g.key.Hash) == t.Owner(nil, g.key.Hash) &&
 		!slices.ContainsFunc(f.allGroups(), func(o *group) bool { return o != g && t.SlotOf(o.key.Hash) == t.SlotOf(g.key.Hash) })

@@ -32,6 +32,7 @@ type fleet struct {
 	disrupted  bool // the network broke, or a disk was lost: any group may move
 	rebalanced bool // a rebalance may have run
 	lostDisks  int
+	grownAt    mono.Time // when a balancer last got a table with more slots
 
 	causes   int                  // events so far for which groups may move
 	agreedAt map[[2]int]mono.Time // when each pair of balancers last was not accepting devices on both sides of a partition

@@ -75,8 +75,11 @@ func (p *Planner) observeOwner(u *unit, owner *node) {
 	if from == nil {
 		u.appearedAt = p.now
 	}
+	if p.firstOwner(u) == owner { // it is taken back, and no later change of its slot may move it again
+		u.appearedAt = 0
+	}
 	hasMoved := from != nil && from != owner && p.inRoster(from)
-	if hasMoved && p.changeOfUnit(u) == nil {
+	if hasMoved && !p.isTentative(u) {
 		cause := p.causeOf(u, from, owner)
 		p.noteLargeMove(u, from, owner, cause)
 		p.noteSmallMove(u, from, owner, cause)

@@ -13,18 +13,19 @@ import (
 // would keep that group's sessions, so in a pool of them such a move is tentative (core.Tentative):
 //
 //  1. When a balancer installs a table, a slot becomes tentative if it leaves a node that still serves, and is empty
-//     or has a group so new that the leader may have missed it. A slot that is tentative already keeps its time.
+//     or has a group so new that the leader may have missed it. That does not apply to a slot that is taken back.
 //  2. For tentativeFor, no client connects to a tentative slot. Any group that appears there is thus on the previous owner.
 //  3. For takeBackWithin, the leader that has made the change gives such a slot back to the previous owner. No other
-//     balancer does, because it may have missed tables in between.
+//     balancer does, because it may have missed tables in between. Of several changes of a slot, the earliest counts.
 
 const (
 	// ReportTentativeAfter is when a balancer has counted the last connections under the previous table, and should send
 	// its census to the leader without further delay.
 	ReportTentativeAfter = 750 * time.Millisecond
-	takeBackWithin       = 2500 * time.Millisecond
+	// takeBackWithin is about 3 s more than the reports need, because a busy balancer is late at each of its steps.
+	takeBackWithin = 4500 * time.Millisecond
 	// tentativeFor leaves time to store and send the table that takes a change back.
-	tentativeFor = takeBackWithin + 1500*time.Millisecond
+	tentativeFor = takeBackWithin + 2500*time.Millisecond
 )
 
 // Change is the replacement of a balancer's table.
@@ -53,12 +54,13 @@ func (p *Planner) NoteChange(now mono.Time, c Change) bool {
 	for slot := range uint32(c.After.Slots()) {
 		k := firstKey(slot, slots.SlotBits)
 		from := c.previousOwner(k)
-		if from == c.After.SlotOwner(c.Dead, slot) || !c.staysOpen(from) {
+		to := c.After.SlotOwner(c.Dead, slot)
+		if from == to || !c.staysOpen(from) {
 			continue
 		}
 		u := p.slots[observed.SlotOf(k)]
-		looksEmpty := !u.occupied() || (u.appearedAt != 0 && u.appearedAt > knownUntil)
-		if looksEmpty && p.changeOf(k) == nil {
+		hasNewGroup := u.occupied() && u.appearedAt != 0 && u.appearedAt > knownUntil
+		if !u.occupied() || (hasNewGroup && !p.hasJustLeft(k, to)) {
 			slots.Add(slot)
 		}
 	}
@@ -110,33 +112,32 @@ func (p *Planner) setChanges(changes []tentativeChange) {
 	}
 }
 
-// changeOf returns the change that has made the slot of a key tentative, or nil.
-func (p *Planner) changeOf(k core.KeyHash) *tentativeChange {
-	for i := range p.changes {
-		if p.changes[i].slots.Contains(k) {
-			return &p.changes[i]
-		}
-	}
-	return nil
+// hasJustLeft reports whether the slot of a key is tentative because it has left a node.
+func (p *Planner) hasJustLeft(k core.KeyHash, node core.NodeRef) bool {
+	return slices.ContainsFunc(p.changes, func(c tentativeChange) bool { return c.slots.Contains(k) && c.previousOwner(k) == node })
 }
 
-// changeOfUnit is like changeOf, for an occupied unit. A unit with an exception is never tentative.
-func (p *Planner) changeOfUnit(u *unit) *tentativeChange {
-	if len(p.changes) == 0 || p.exception(u) != nil {
-		return nil
-	}
-	return p.changeOf(firstKey(u.slot, p.pool.Table.SlotBits))
+// isTentative reports whether an occupied unit is in a tentative slot. A unit with an exception does not follow its slot.
+func (p *Planner) isTentative(u *unit) bool {
+	k := firstKey(u.slot, p.pool.Table.SlotBits)
+	return slices.ContainsFunc(p.changes, func(c tentativeChange) bool { return c.slots.Contains(k) }) && p.exception(u) == nil
 }
 
 // firstOwner returns the node that must get an occupied unit back, or nil (rule 3).
 func (p *Planner) firstOwner(u *unit) *node {
-	c := p.changeOfUnit(u)
-	if c == nil || c.PlannedAt == 0 || p.now.Sub(c.at) > takeBackWithin {
+	if u.appearedAt == 0 || !p.isTentative(u) {
 		return nil
 	}
-	ref := c.previousOwner(firstKey(u.slot, p.pool.Table.SlotBits))
-	if n := p.byID[c.Before.Roster[ref].ID]; n != nil && n.serves {
-		return n
+	k := firstKey(u.slot, p.pool.Table.SlotBits)
+	for i := range p.changes {
+		c := &p.changes[i]
+		if c.PlannedAt == 0 || p.now.Sub(c.at) > takeBackWithin || !c.slots.Contains(k) {
+			continue
+		}
+		if n := p.byID[c.Before.Roster[c.previousOwner(k)].ID]; n != nil && n.serves {
+			return n
+		}
+		return nil
 	}
 	return nil
 }

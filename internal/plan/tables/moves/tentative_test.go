@@ -138,3 +138,25 @@ func TestEmptySlotsOfADeadBrokerReturnTentatively(t *testing.T) {
 	want(t, "owner in the next table", f.owner(coming), 0)
 	want(t, "the slot is tentative", f.isTentative(coming), true)
 }
+
+func TestSlotThatChangesTwiceReturnsToItsFirstOwnerForGood(t *testing.T) {
+	f, _, coming := twoBrokers(t)
+	f.join(1)
+	f.reassign(1, true, coming)
+	f.run(takeBackWithin / 2)
+	f.reassign(2, true, coming)
+	f.groups[coming] = 1
+	for range 2 * tentativeFor / StepEvery {
+		f.stepAndNote()
+		want(t, "owner", f.owner(coming), 0)
+	}
+}
+
+func TestSlotThatChangesAgainAtTheEndOfItsTimeStaysTentative(t *testing.T) {
+	f, _, coming := twoBrokers(t)
+	f.reassign(1, false, coming)
+	f.run(tentativeFor - StepEvery)
+	f.reassign(0, false, coming)
+	f.run(takeBackWithin)
+	want(t, "the slot is tentative", f.isTentative(coming), true)
+}
