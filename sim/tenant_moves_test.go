@@ -16,7 +16,7 @@ import (
 )
 
 // In these histories an operator moves tenants by the manual's steps, while balancers crash, split, lose their state, are upgraded,
-// and get their files late. The lists, the claims and the choice of a node are the real ones. Package directory, which connects
+// and get their files late. The lists, the claims and the choice of a node are the real ones. Package tenantfile, which connects
 // them to files and sockets, is modelled here, and covered by the end-to-end tests.
 //
 // No write may reach a node that lacks the tenant's data, or whose data is being copied. A balancer that was forgotten, or has lost its
@@ -335,7 +335,7 @@ func (h *moveHistory) disturb(b *listBalancer) {
 
 // nodeOf returns the node to which a process sends a tenant's new requests, or "".
 func (h *moveHistory) nodeOf(p *listProcess, tenant string, isNew bool) core.NodeID {
-	d := p.list.Directory(p.peers, func(core.MemberID) bool { return false })
+	d := p.list.TenantList(p.peers, func(core.MemberID) bool { return false })
 	t := h.view.FindTenant(d, []byte(tenant), h.view.Table.Hash.Sum([]byte(tenant)))
 	if t.Obstacle != core.NoObstacle || (isNew && d.Obstacle != core.NoObstacle) {
 		return ""

@@ -13,13 +13,13 @@ var (
 )
 
 func collectTenants(ch chan<- prometheus.Metric, p *core.PoolStatus) {
-	if p.Data == nil || p.Data.Directory == nil {
+	if p.Data == nil || p.Data.Tenants == nil {
 		return
 	}
-	d := p.Data.Directory
+	d := p.Data.Tenants
 	gauge(ch, heldTenantsDesc, float64(d.Held), string(p.ID))
 	gauge(ch, tenantLinesDesc, float64(d.Entries), string(p.ID))
 	for _, n := range p.Nodes { // not for each name in the file, which may have many by mistake
-		gauge(ch, tenantsDesc, float64(d.Tenants[n.ID]), string(p.ID), string(n.ID))
+		gauge(ch, tenantsDesc, float64(d.ByNode[n.ID]), string(p.ID), string(n.ID))
 	}
 }

@@ -5,10 +5,10 @@ import (
 	"slices"
 
 	"roost/internal/config"
-	"roost/internal/config/tenantfile"
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/format/human"
+	"roost/internal/serve/tenantfile"
 )
 
 // checkTenants reads the tenants files of cfg as a balancer does.

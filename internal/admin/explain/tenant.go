@@ -10,7 +10,7 @@ import (
 
 // describeTenant completes the placement of a key in a pool that keeps data.
 func describeTenant(a *api.Key, p *core.PoolView, hash core.KeyHash) {
-	d := p.Live.Directory.Load()
+	d := p.Live.Tenants.Load()
 	t := p.FindTenant(d, []byte(a.Key), hash)
 	a.Spread, _ = Spread(p, hash, mono.Now())
 	a.Warning = whyTenantIsRefused(p, d, a.Key, t)
@@ -28,7 +28,7 @@ func describeTenant(a *api.Key, p *core.PoolView, hash core.KeyHash) {
 // describeTenant completes the report on a request to a pool that keeps data, and returns its tenant's node.
 func (s *report) describeTenant() core.NodeRef {
 	p := s.x.Pool
-	d := p.Live.Directory.Load()
+	d := p.Live.Tenants.Load()
 	t := p.FindTenant(d, s.x.Key.Bytes, s.x.Key.Hash)
 	if why := whyTenantIsRefused(p, d, string(s.x.Key.Bytes), t); why != "" {
 		s.note("%s", why)
@@ -41,7 +41,7 @@ func (s *report) describeTenant() core.NodeRef {
 }
 
 // listingOf returns the value for api.Key.Listing.
-func listingOf(d *core.Directory, t core.Tenant) string {
+func listingOf(d *core.TenantList, t core.Tenant) string {
 	switch {
 	case d == nil || d.IsUnread:
 		return ""
@@ -69,7 +69,7 @@ func PlacedBy(listing string, slot uint32, exception string, hasHome bool) strin
 }
 
 // whyTenantIsRefused returns why the requests of a tenant are not served now, or "".
-func whyTenantIsRefused(p *core.PoolView, d *core.Directory, key string, t core.Tenant) string {
+func whyTenantIsRefused(p *core.PoolView, d *core.TenantList, key string, t core.Tenant) string {
 	switch {
 	case d != nil && d.Obstacle != core.NoObstacle:
 		return "the pool's tenants file is unreadable or incomplete, so no tenant is served; see 'roost status'"

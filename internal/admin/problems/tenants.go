@@ -15,12 +15,12 @@ import (
 // lateAfter is how long another balancer's lines may take to arrive before that is a problem.
 const lateAfter = 5 * time.Second
 
-// directory reports the problems of a pool's tenants file.
-func (f *finder) directory(p *core.PoolStatus) {
-	if p.Data == nil || p.Data.Directory == nil {
+// tenantsFile reports the problems of a pool's tenants file.
+func (f *finder) tenantsFile(p *core.PoolStatus) {
+	if p.Data == nil || p.Data.Tenants == nil {
 		return
 	}
-	d := p.Data.Directory
+	d := p.Data.Tenants
 	subject := poolSubject(p.ID, "")
 	const restore = "Restore the file, and only append to it. If it is right as it is, run 'roost reload --remap'."
 	switch {
@@ -52,7 +52,7 @@ func (f *finder) directory(p *core.PoolStatus) {
 // absentNodesOfTenants reports the nodes that only the tenants file names.
 func (f *finder) absentNodesOfTenants(p *core.PoolStatus) {
 	const most = 10
-	absent := maps.Clone(p.Data.Directory.Tenants)
+	absent := maps.Clone(p.Data.Tenants.ByNode)
 	for _, n := range slices.Concat(p.Nodes, p.NotReady) {
 		delete(absent, n.ID)
 	}
@@ -62,7 +62,7 @@ func (f *finder) absentNodesOfTenants(p *core.PoolStatus) {
 	}
 }
 
-func (f *finder) otherTenants(p *core.PoolStatus, peer *core.DirectoryPeer) {
+func (f *finder) otherTenants(p *core.PoolStatus, peer *core.TenantsPeer) {
 	effect := "no tenant is refused for that"
 	switch {
 	case peer.BlocksAll:

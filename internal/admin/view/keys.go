@@ -95,7 +95,7 @@ func homes(p *core.PoolView, k *hitrate.BusyKey, now mono.Time) []core.NodeID {
 	key := k.Hash
 	ids := []core.NodeID{}
 	if p.Table.Sharded { // also while its node is out of service
-		d := p.Live.Directory.Load()
+		d := p.Live.Tenants.Load()
 		hasName := d == nil || p.Table.Hash.Sum([]byte(k.Name)) == key
 		if t := p.FindTenant(d, []byte(k.Name), key); t.Name != "" && hasName {
 			ids = append(ids, t.Name)

@@ -180,7 +180,7 @@ func (s *scene) poolItem(p *core.PoolStatus) api.Item {
 	switch service := findService(s.status.Services, p.Service); {
 	case service != nil:
 		item.State = fmt.Sprintf("service %s is %s", service.ID, serviceState(service))
-	case p.Data != nil && p.Data.Directory != nil:
+	case p.Data != nil && p.Data.Tenants != nil:
 		item.Detail = human.Count(listedTenants(p.Data), "listed tenant")
 	case p.Data != nil:
 		item.Detail = human.Count(len(p.Data.Shards), "shard")

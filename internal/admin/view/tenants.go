@@ -40,10 +40,10 @@ func (s *scene) tenants(v *api.View, p *core.PoolStatus) *api.Tenants {
 		}
 	}
 	t := &api.Tenants{Placement: describePlacement(d), Listed: listedTenants(d), Held: []core.HeldTenant{}}
-	if d.Directory != nil {
-		t.HeldCount = d.Directory.Held
+	if d.Tenants != nil {
+		t.HeldCount = d.Tenants.Held
 		hides := s.hider(p.ID)
-		for _, held := range d.Directory.HeldTenants {
+		for _, held := range d.Tenants.HeldTenants {
 			if hides(held.Name) {
 				held.Name = maskedName(s.pool.Table.Hash.Sum([]byte(held.Name)))
 			}
@@ -55,11 +55,11 @@ func (s *scene) tenants(v *api.View, p *core.PoolStatus) *api.Tenants {
 
 // listedTenants returns the number of tenants in the tenants file, or 0 if there is none.
 func listedTenants(d *core.DataStatus) int {
-	if d.Directory == nil {
+	if d.Tenants == nil {
 		return 0
 	}
-	n := d.Directory.Held
-	for _, onNode := range d.Directory.Tenants {
+	n := d.Tenants.Held
+	for _, onNode := range d.Tenants.ByNode {
 		n += onNode
 	}
 	return n
@@ -90,7 +90,7 @@ func describePlacement(d *core.DataStatus) string {
 	case d.Unhashed:
 		others = "%s are refused"
 	}
-	if d.Directory == nil || d.Directory.File == "" {
+	if d.Tenants == nil || d.Tenants.File == "" {
 		return capital(fmt.Sprintf(others, "the tenants that are not pinned")) + "."
 	}
 	return "The tenants file lists " + human.Count(listedTenants(d), "tenant") + ", and " + fmt.Sprintf(others, "all others") + "."

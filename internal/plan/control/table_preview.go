@@ -58,7 +58,7 @@ func (w *World) fork(now mono.Time, c core.Change) *fork {
 		f.base = tableBase{hash: hash, prev: p.table, removedAt: f.base.removedAt}
 		f.leads = true
 		f.pool.live = &core.PoolLive{}
-		f.pool.live.Directory.Store(p.live.Directory.Load())
+		f.pool.live.Tenants.Store(p.live.Tenants.Load())
 	}
 	view := p.view
 	f.starting = view.Starting()

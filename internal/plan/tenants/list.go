@@ -21,7 +21,6 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
-	"roost/internal/core/tenantlog"
 	"roost/internal/format/human"
 )
 
@@ -40,7 +39,7 @@ func (r Rules) Equal(o Rules) bool { return r.Unhashed == o.Unhashed && maps.Equ
 // List holds the valid lines of a file, which are called entries.
 type List struct {
 	Rules Rules
-	Log   *tenantlog.Log
+	Log   *core.TenantLog
 	Held  map[string]mono.Time // since when each held tenant is known to be held
 	// LastMove is the number of the last entry that is not a sign-up, or 0.
 	LastMove int
@@ -53,7 +52,7 @@ const maxUnheld = 1000
 
 // NewList returns an empty list.
 func NewList(rules Rules) *List {
-	return &List{Rules: rules, Log: tenantlog.New(), Held: map[string]mono.Time{}, unheld: map[string]core.NodeID{}}
+	return &List{Rules: rules, Log: core.NewTenantLog(), Held: map[string]mono.Time{}, unheld: map[string]core.NodeID{}}
 }
 
 // Refusal is why a line is ignored. Its Cause is "" for a valid line.
@@ -76,7 +75,7 @@ func (l *List) Add(tenant []byte, node core.NodeID, now mono.Time) Refusal {
 		return refusal
 	}
 	if l.Log.Len() == MaxEntries || !l.Log.Append(tenant, string(node)) {
-		return Refusal{fmt.Sprintf("a file can have %s valid lines and %s nodes", human.Thousands(MaxEntries), human.Thousands(tenantlog.MaxNodes)),
+		return Refusal{fmt.Sprintf("a file can have %s valid lines and %s nodes", human.Thousands(MaxEntries), human.Thousands(core.MaxTenantNodes)),
 			"keep only the last line of each tenant, with the hold before it if there is one, and run 'roost reload --remap'"}
 	}
 	delete(l.unheld, string(tenant))

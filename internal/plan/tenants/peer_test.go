@@ -142,7 +142,7 @@ func TestRequestFindsItsTenantWithoutAllocating(t *testing.T) {
 	own := listOf("x,a y,b")
 	var p Peer
 	compare(&p, own, listOf("x,a y,b y,held"), 0)
-	d := own.Directory(map[core.MemberID]*Peer{"lb2": &p}, func(core.MemberID) bool { return false })
+	d := own.TenantList(map[core.MemberID]*Peer{"lb2": &p}, func(core.MemberID) bool { return false })
 	table, err := place.ShardTable([]core.NodeID{"a"})
 	if err != nil {
 		t.Fatal(err)

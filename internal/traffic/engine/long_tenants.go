@@ -13,10 +13,10 @@ const maxTenantChecks = 50_000
 
 // tenantCheck is the progress of closeMisplaced in a longList.
 type tenantCheck struct {
-	applies   bool            // the pool has kept data since the list began
-	table     core.Digest     // that the connections are compared with
-	directory *core.Directory // likewise
-	left      int             // number of connections to compare; the search runs backwards, as that for strays does
+	applies bool             // the pool has kept data since the list began
+	table   core.Digest      // that the connections are compared with
+	list    *core.TenantList // likewise
+	left    int              // number of connections to compare; the search runs backwards, as that for strays does
 }
 
 // noteTenant makes closeMisplaced see a new long connection whose node was chosen with an older snapshot.
@@ -43,7 +43,7 @@ const (
 
 // fateOf returns the fate of a connection with a key, which may be empty, at a node of a pool that keeps data.
 func fateOf(pool *core.PoolView, key []byte, at *core.Live) tenantFate {
-	d := pool.Live.Directory.Load()
+	d := pool.Live.Tenants.Load()
 	if len(key) == 0 {
 		return tenantStays
 	}
@@ -79,9 +79,9 @@ func (l *loop) closeMisplaced(snapshot *core.Snapshot) {
 		switch {
 		case isGone && check.left == 0:
 			check.left = len(list.conns)
-		case !isGone && (check.table != pool.Table.Digest || check.directory != pool.Live.Directory.Load()):
+		case !isGone && (check.table != pool.Table.Digest || check.list != pool.Live.Tenants.Load()):
 			check.table = pool.Table.Digest
-			check.directory = pool.Live.Directory.Load()
+			check.list = pool.Live.Tenants.Load()
 			check.left = len(list.conns)
 		}
 		for ; checks > 0 && evictions > 0; checks-- {

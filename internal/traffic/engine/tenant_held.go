@@ -60,7 +60,7 @@ func mustLeaveNode(ex *exchange, snapshot *core.Snapshot) bool {
 	if ex.phase != phaseResponseBody || ex.node == nil || ex.Attempt.Pool == nil {
 		return false
 	}
-	d := ex.Attempt.Pool.Directory.Load()
+	d := ex.Attempt.Pool.Tenants.Load()
 	if d == nil || !d.IsMoving || len(ex.Record.Key) == 0 || ex.InSubrequest() {
 		return false
 	}

@@ -48,7 +48,7 @@ func (c *comparison) describeDataPin() []string {
 	}
 }
 
-func hasTenantsFile(p *core.PoolView) bool { return p.Live != nil && p.Live.Directory.Load() != nil }
+func hasTenantsFile(p *core.PoolView) bool { return p.Live != nil && p.Live.Tenants.Load() != nil }
 
 // hasData reports whether a node has slots or pinned keys after the change.
 func (c *comparison) hasData(ref core.NodeRef) bool {

@@ -1,7 +1,3 @@
-// Package tenantfile reads a pool's tenants file, and then the lines that are appended to it.
-//
-// A line counts once it has its line break, because "acme,b" may be the start of "acme,big". A line that is malformed
-// or invalid is ignored and reported, and never keeps later lines from counting.
 package tenantfile
 
 import (
@@ -19,6 +15,9 @@ import (
 	"roost/internal/core/mono"
 	"roost/internal/plan/tenants"
 )
+
+// A line counts once it has its line break, because "acme,b" may be the start of "acme,big". A line that is malformed
+// or invalid is ignored and reported, and never keeps later lines from counting.
 
 const (
 	maxSize   = 1 << 30
@@ -213,7 +212,7 @@ func Attach(s *core.Snapshot, cfg *core.Config) error {
 		if err != nil {
 			return fmt.Errorf("read the tenants of pool %s: %w", p.ID, err)
 		}
-		s.Pool(p.ID).Live.Directory.Store(&core.Directory{Log: r.List.Log, Unhashed: p.Intent.Unhashed, MoveWait: p.Tenants.MoveWait})
+		s.Pool(p.ID).Live.Tenants.Store(&core.TenantList{Log: r.List.Log, Unhashed: p.Intent.Unhashed, MoveWait: p.Tenants.MoveWait})
 	}
 	return nil
 }

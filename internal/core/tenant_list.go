@@ -2,8 +2,6 @@ package core
 
 import (
 	"time"
-
-	"roost/internal/core/tenantlog"
 )
 
 // HeldNode stands in a tenants file in place of a node, while the tenant is moved.
@@ -18,9 +16,9 @@ type TenantsFile struct {
 	Lower  bool `setting:"-"`
 }
 
-// Directory is what requests see of a pool's tenants file, and of the other balancers' files. It is immutable, except that Log grows.
-type Directory struct {
-	Log      *tenantlog.Log
+// TenantList is what requests see of a pool's tenants file, and of the other balancers' files. It is immutable, except that Log grows.
+type TenantList struct {
+	Log      *TenantLog
 	Unhashed bool // see Intent.Unhashed
 	MoveWait time.Duration
 	// Obstacle, unless it is NoObstacle, applies to the new requests of all tenants.
@@ -35,7 +33,7 @@ type Directory struct {
 }
 
 // NodeOf returns the node in a tenant's last line, which may be HeldNode, or "" if it has none. d may be nil.
-func (d *Directory) NodeOf(tenant string) NodeID {
+func (d *TenantList) NodeOf(tenant string) NodeID {
 	if d != nil {
 		if node, _ := d.Log.Find([]byte(tenant)); node != nil {
 			return NodeID(node.Name)
@@ -53,9 +51,9 @@ type Claim struct {
 // IsMove reports whether the line is part of a move, rather than a sign-up.
 func (c Claim) IsMove() bool { return c.Version > 1 || c.Node == HeldNode }
 
-// UnreadDirectory returns the directory of a pool whose file is about to be read. It makes all tenants wait.
-func UnreadDirectory(moveWait time.Duration) *Directory {
-	return &Directory{Log: tenantlog.New(), MoveWait: moveWait, Obstacle: TenantHeld, IsUnread: true}
+// UnreadTenants returns the list of a pool whose file is about to be read. It makes all tenants wait.
+func UnreadTenants(moveWait time.Duration) *TenantList {
+	return &TenantList{Log: NewTenantLog(), MoveWait: moveWait, Obstacle: TenantHeld, IsUnread: true}
 }
 
 // Tenant is the place of a key in a pool that keeps data.
@@ -68,8 +66,8 @@ type Tenant struct {
 	Obstacle Obstacle
 }
 
-// FindTenant returns the place of a key in p, which must keep data. d is the pool's directory, or nil. hash is by p.Table.
-func (p *PoolView) FindTenant(d *Directory, key []byte, hash KeyHash) Tenant {
+// FindTenant returns the place of a key in p, which must keep data. d is the pool's list, or nil. hash is by p.Table.
+func (p *PoolView) FindTenant(d *TenantList, key []byte, hash KeyHash) Tenant {
 	if d == nil {
 		return p.tenantByTable(hash)
 	}
@@ -104,7 +102,7 @@ func (p *PoolView) tenantByTable(hash KeyHash) Tenant {
 }
 
 // listedNode returns the node of p that a tenants file names, or NoNode.
-func (p *PoolView) listedNode(n *tenantlog.Node) NodeRef {
+func (p *PoolView) listedNode(n *TenantNode) NodeRef {
 	isIt := func(i int) bool { return p.Nodes[i].ID == NodeID(n.Name) && p.Nodes[i].Listed }
 	if i := int(n.Hint.Load()); i < len(p.Nodes) && isIt(i) {
 		return NodeRef(i)

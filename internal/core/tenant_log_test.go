@@ -1,4 +1,4 @@
-package tenantlog
+package core
 
 import (
 	"fmt"
@@ -10,9 +10,9 @@ import (
 	"roost/internal/testkit/seedtest"
 )
 
-func TestLogAgreesWithAMap(t *testing.T) {
+func TestTenantLogAgreesWithAMap(t *testing.T) {
 	rnd := seedtest.Rand(t)
-	l := New()
+	l := NewTenantLog()
 	last := map[string]int{}
 	counts := map[string]int{}
 	var nodes []string
@@ -50,7 +50,7 @@ func TestLogAgreesWithAMap(t *testing.T) {
 
 func TestReadersFindEveryEntryWhileTheLogGrows(t *testing.T) {
 	const count = 20_000
-	l := New()
+	l := NewTenantLog()
 	var appended atomic.Int64
 	var readers sync.WaitGroup
 	for range 2 {
@@ -71,11 +71,11 @@ func TestReadersFindEveryEntryWhileTheLogGrows(t *testing.T) {
 }
 
 func TestNodesAreLimited(t *testing.T) {
-	l := New()
-	for i := range MaxNodes {
+	l := NewTenantLog()
+	for i := range MaxTenantNodes {
 		l.Append([]byte("acme"), fmt.Sprint(i))
 	}
-	if l.Append([]byte("acme"), "another") || !l.Append([]byte("acme"), "7") || l.Len() != MaxNodes+1 {
+	if l.Append([]byte("acme"), "another") || !l.Append([]byte("acme"), "7") || l.Len() != MaxTenantNodes+1 {
 		t.Errorf("the log has %d entries; want a further node refused, and a known one accepted", l.Len())
 	}
 }

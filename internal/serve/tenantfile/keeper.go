@@ -1,14 +1,16 @@
-// Package directory keeps the tenants files of a running balancer in effect. The rules are in package tenants.
+// Package tenantfile keeps the tenants files of a running balancer in effect. The rules are in package tenants.
 //
 // The files are followed apart from the configuration, so that a mistake in that stops no sign-up. A process that an
 // upgrade has replaced goes on following them.
 //
+//	reader.go       follows one file
+//	lines.go        the syntax of its lines
 //	keeper.go       the state, and the poll for new lines
 //	configure.go    a start, a reload and an upgrade
 //	peers.go        the lists of the other balancers
 //	held.go         whether a tenant's data may be copied
 //	status.go       the status
-package directory
+package tenantfile
 
 import (
 	"context"
@@ -22,7 +24,6 @@ import (
 	"time"
 
 	"roost/internal/cluster/peers"
-	"roost/internal/config/tenantfile"
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/format/human"
@@ -87,15 +88,15 @@ type record struct {
 type pool struct {
 	*record
 	id       core.PoolID
-	settings tenantfile.Settings
+	settings Settings
 	moveWait time.Duration
 
-	reader *tenantfile.Reader // follows the file, whatever it has; nil if it cannot be read
-	list   *tenants.List      // the accepted entries; nil if the file has lacked some since the start
-	fault  string             // why list does not follow the file
-	paused bool               // a reload is about to replace list
+	reader *Reader       // follows the file, whatever it has; nil if it cannot be read
+	list   *tenants.List // the accepted entries; nil if the file has lacked some since the start
+	fault  string        // why list does not follow the file
+	paused bool          // a reload is about to replace list
 
-	lastMove    int       // of list, when requests last got a directory
+	lastMove    int       // of list, when requests last got a core.TenantList
 	movingUntil mono.Time // see movingFor
 	loggedLine  int       // the last ignored line that was logged
 	aheadSince  map[core.MemberID]time.Time
@@ -148,14 +149,14 @@ func (k *Keeper) Poll() (hasFiles bool) {
 func (k *Keeper) poll(p *pool) {
 	now := mono.Now()
 	changed := true
-	err := tenantfile.ErrRewritten
+	err := ErrRewritten
 	if p.reader != nil {
 		changed, err = p.reader.Update(now)
 	}
-	if errors.Is(err, tenantfile.ErrRewritten) {
+	if errors.Is(err, ErrRewritten) {
 		obsolete := p.reader
 		k.mu.Unlock() // this may take a second
-		reader, readErr := tenantfile.Read(p.settings, now)
+		reader, readErr := Read(p.settings, now)
 		k.mu.Lock()
 		if p.reader != obsolete { // another poll was faster
 			return
@@ -230,16 +231,16 @@ func (k *Keeper) apply(p *pool, now mono.Time) {
 	if view == nil {
 		return
 	}
-	d := core.UnreadDirectory(p.moveWait)
+	d := core.UnreadTenants(p.moveWait)
 	d.Obstacle = core.TenantsUnreadable
 	if p.list != nil {
 		k.reviewPeers(p)
-		d = p.directory(now)
+		d = p.tenantList(now)
 	}
 	if p.settings.Path == "" && d.Obstacle == core.NoObstacle && d.Claims == nil {
 		d = nil
 	}
-	was := view.Live.Directory.Load()
+	was := view.Live.Tenants.Load()
 	hasMoved := p.list != nil && p.list.LastMove != p.lastMove
 	if !hasMoved && isSame(d, was) {
 		return // otherwise the engine would examine all connections after each sign-up
@@ -247,18 +248,18 @@ func (k *Keeper) apply(p *pool, now mono.Time) {
 	if hasMoved {
 		p.lastMove = p.list.LastMove
 	}
-	view.Live.Directory.Store(d)
+	view.Live.Tenants.Store(d)
 	k.o.Engine.CheckTenants()
 }
 
-func (p *pool) directory(now mono.Time) *core.Directory {
+func (p *pool) tenantList(now mono.Time) *core.TenantList {
 	switch {
 	case p.list.LastMove != p.lastMove:
 		p.movingUntil = now.Add(movingFor)
 	case now >= p.movingUntil:
 		p.movingUntil = 0
 	}
-	d := p.list.Directory(p.Peers, func(member core.MemberID) bool { return p.asking[member] })
+	d := p.list.TenantList(p.Peers, func(member core.MemberID) bool { return p.asking[member] })
 	d.MoveWait = p.moveWait
 	d.IsMoving = d.IsMoving || p.movingUntil != 0
 	d.IsUnread = p.paused
@@ -268,7 +269,7 @@ func (p *pool) directory(now mono.Time) *core.Directory {
 	return d
 }
 
-func isSame(a, b *core.Directory) bool {
+func isSame(a, b *core.TenantList) bool {
 	if a == nil || b == nil {
 		return a == b
 	}

@@ -1,4 +1,4 @@
-package directory
+package tenantfile
 
 import (
 	"cmp"
@@ -30,7 +30,7 @@ func (k *Keeper) Describe(s *core.Status) {
 			continue
 		}
 		status.Data = new(*status.Data) // control shares it
-		status.Data.Directory = k.describe(p)
+		status.Data.Tenants = k.describe(p)
 		if status.Data.Unhashed { // no key uses the slots
 			status.Nodes = slices.Clone(status.Nodes)
 			for j := range status.Nodes {
@@ -40,9 +40,9 @@ func (k *Keeper) Describe(s *core.Status) {
 	}
 }
 
-func (k *Keeper) describe(p *pool) *core.DirectoryStatus {
+func (k *Keeper) describe(p *pool) *core.TenantsStatus {
 	now, offset := mono.Read()
-	s := &core.DirectoryStatus{File: p.settings.Path, Tenants: map[core.NodeID]int{}, MoveWait: p.moveWait, Fault: p.fault, Refused: p.list == nil}
+	s := &core.TenantsStatus{File: p.settings.Path, ByNode: map[core.NodeID]int{}, MoveWait: p.moveWait, Fault: p.fault, Refused: p.list == nil}
 	if p.list == nil {
 		return s
 	}
@@ -50,7 +50,7 @@ func (k *Keeper) describe(p *pool) *core.DirectoryStatus {
 	s.Held = len(p.list.Held)
 	for _, n := range p.list.Log.Nodes() {
 		if id := core.NodeID(n.Name); n.Tenants > 0 && id != core.HeldNode {
-			s.Tenants[id] = n.Tenants
+			s.ByNode[id] = n.Tenants
 		}
 	}
 	for name, since := range p.list.Held {
@@ -73,7 +73,7 @@ func (k *Keeper) describe(p *pool) *core.DirectoryStatus {
 		blocksAll := peer.BlocksAll(p.list) && !p.asking[member]
 		isExcused := peer.Excused >= peer.Summary.Mark.Count && peer.Fetched.Count == 0 && len(blocked) == 0
 		if peer.IsAhead(p.list) && !isExcused {
-			s.Peers = append(s.Peers, core.DirectoryPeer{Member: member, Since: cmp.Or(p.aheadSince[member], offset.UTC(now)), Entries: peer.Summary.Mark.Count,
+			s.Peers = append(s.Peers, core.TenantsPeer{Member: member, Since: cmp.Or(p.aheadSince[member], offset.UTC(now)), Entries: peer.Summary.Mark.Count,
 				Differs: peer.Differs, Blocked: firstFew(blocked), BlockedCount: len(blocked), BlocksAll: blocksAll})
 		}
 	}

@@ -1,9 +1,4 @@
-// Package tenantlog holds the valid lines of a tenants file, in their order, and finds the last one of each tenant.
-//
-// One goroutine at a time appends and reads entries. Any number of others may call [Log.Find] meanwhile, which takes no lock
-// and allocates nothing. An append takes constant time on average. The entries contain no pointers, so a million
-// tenants cost the garbage collector nothing.
-package tenantlog
+package core
 
 import (
 	"bytes"
@@ -15,11 +10,11 @@ import (
 	"sync/atomic"
 )
 
-// MaxNodes is the number of different nodes that a log can name.
-const MaxNodes = math.MaxUint16
+// MaxTenantNodes is the number of different nodes that a log can name.
+const MaxTenantNodes = math.MaxUint16
 
-// Node is a name in the second column.
-type Node struct {
+// TenantNode is a name in the second column.
+type TenantNode struct {
 	Name    string
 	Hint    atomic.Uint32 // for the callers of Find: where they last found this node in a list of their own
 	Tenants int           // whose last entry has this node; not for the callers of Find
@@ -27,53 +22,59 @@ type Node struct {
 	index uint16
 }
 
-// Entry is a line. Entries are numbered from 1.
-type Entry struct {
+// TenantEntry is a line. Entries are numbered from 1.
+type TenantEntry struct {
 	Tenant   []byte // must not be modified
-	Node     *Node
+	Node     *TenantNode
 	Previous int // the number of the tenant's entry before this one, or 0
 }
 
-// Log is a list of entries that only grows.
-type Log struct {
+// TenantLog holds the valid lines of a tenants file, in their order, and finds the last one of each tenant. It only grows.
+//
+// One goroutine at a time appends and reads entries. Any number of others may call [TenantLog.Find] meanwhile, which takes no lock
+// and allocates nothing. An append takes constant time on average. The entries contain no pointers, so a million
+// tenants cost the garbage collector nothing.
+type TenantLog struct {
 	seed   maphash.Seed
-	arrays atomic.Pointer[arrays]
+	arrays atomic.Pointer[tenantArrays]
 
 	entries, tenants, nameBytes int
-	nodes                       map[string]*Node
+	nodes                       map[string]*TenantNode
 	scratch                     []byte
 }
 
-// arrays has a fixed size, and is replaced by a larger copy when it is full. An element is written before a slot
+// tenantArrays has a fixed size, and is replaced by a larger copy when it is full. An element is written before a slot
 // refers to it, and never afterwards.
-type arrays struct {
+type tenantArrays struct {
 	// slots is a hash table with linear probing. A slot has 32 bits of the name's hash, and then the number of the
 	// tenant's last entry. An empty slot is 0.
 	slots   []atomic.Uint64
-	entries []entry
+	entries []packedEntry
 	names   []byte
-	nodes   []*Node
+	nodes   []*TenantNode
 }
 
-type entry struct {
+type packedEntry struct {
 	name, previous uint32
 	sum            uint32 // of all entries up to this one
 	nameLen, node  uint16
 }
 
-// New returns an empty log.
-func New() *Log {
-	l := &Log{seed: maphash.MakeSeed(), nodes: map[string]*Node{}}
-	l.arrays.Store(&arrays{slots: make([]atomic.Uint64, 8), nodes: make([]*Node, 64)})
+// NewTenantLog returns an empty log.
+func NewTenantLog() *TenantLog {
+	l := &TenantLog{seed: maphash.MakeSeed(), nodes: map[string]*TenantNode{}}
+	l.arrays.Store(&tenantArrays{slots: make([]atomic.Uint64, 8), nodes: make([]*TenantNode, 64)})
 	return l
 }
 
-func (l *Log) tagOf(tenant []byte) uint32 { return uint32(maphash.Bytes(l.seed, tenant)) }
+func (l *TenantLog) tagOf(tenant []byte) uint32 { return uint32(maphash.Bytes(l.seed, tenant)) }
 
-func (a *arrays) nameOf(e *entry) []byte { return a.names[e.name : e.name+uint32(e.nameLen)] }
+func (a *tenantArrays) nameOf(e *packedEntry) []byte {
+	return a.names[e.name : e.name+uint32(e.nameLen)]
+}
 
 // search returns the slot of a tenant and the number of its last entry, or else an empty slot and 0.
-func (a *arrays) search(tag uint32, tenant []byte) (slot *atomic.Uint64, number uint32) {
+func (a *tenantArrays) search(tag uint32, tenant []byte) (slot *atomic.Uint64, number uint32) {
 	for i := tag; ; i++ {
 		slot = &a.slots[i&uint32(len(a.slots)-1)]
 		value := slot.Load()
@@ -85,7 +86,7 @@ func (a *arrays) search(tag uint32, tenant []byte) (slot *atomic.Uint64, number 
 }
 
 // Find returns the node and the number of a tenant's last entry, or nil and 0.
-func (l *Log) Find(tenant []byte) (*Node, int) {
+func (l *TenantLog) Find(tenant []byte) (*TenantNode, int) {
 	a := l.arrays.Load()
 	_, number := a.search(l.tagOf(tenant), tenant)
 	if number == 0 {
@@ -94,9 +95,9 @@ func (l *Log) Find(tenant []byte) (*Node, int) {
 	return a.nodes[a.entries[number-1].node], int(number)
 }
 
-// Append adds an entry, unless that would name more than MaxNodes nodes. The tenant must be shorter than 64 KiB, and all
+// Append adds an entry, unless that would name more than MaxTenantNodes nodes. The tenant must be shorter than 64 KiB, and all
 // names together shorter than 4 GiB.
-func (l *Log) Append(tenant []byte, node string) (ok bool) {
+func (l *TenantLog) Append(tenant []byte, node string) (ok bool) {
 	n := l.nodeNamed(node)
 	if n == nil {
 		return false
@@ -105,7 +106,7 @@ func (l *Log) Append(tenant []byte, node string) (ok bool) {
 	a := l.arrays.Load()
 	tag := l.tagOf(tenant)
 	slot, previous := a.search(tag, tenant)
-	e := entry{name: uint32(l.nameBytes), previous: previous, nameLen: uint16(len(tenant)), node: n.index}
+	e := packedEntry{name: uint32(l.nameBytes), previous: previous, nameLen: uint16(len(tenant)), node: n.index}
 	if previous == 0 {
 		l.nameBytes += copy(a.names[l.nameBytes:], tenant)
 		l.tenants++
@@ -122,17 +123,17 @@ func (l *Log) Append(tenant []byte, node string) (ok bool) {
 }
 
 // nextSum continues the checksum with the text "TENANT\nNODE\n". Balancers store and compare the result, so it cannot change.
-func (l *Log) nextSum(tenant []byte, node string) uint32 {
+func (l *TenantLog) nextSum(tenant []byte, node string) uint32 {
 	l.scratch = append(append(l.scratch[:0], tenant...), '\n')
 	l.scratch = append(append(l.scratch, node...), '\n')
 	return crc32.Update(l.Sum(l.entries), crc32.IEEETable, l.scratch)
 }
 
-func (l *Log) nodeNamed(name string) *Node {
-	if n := l.nodes[name]; n != nil || len(l.nodes) == MaxNodes {
+func (l *TenantLog) nodeNamed(name string) *TenantNode {
+	if n := l.nodes[name]; n != nil || len(l.nodes) == MaxTenantNodes {
 		return n
 	}
-	n := &Node{Name: strings.Clone(name), index: uint16(len(l.nodes))} // a copy, so that it does not retain its line
+	n := &TenantNode{Name: strings.Clone(name), index: uint16(len(l.nodes))} // a copy, so that it does not retain its line
 	a := l.arrays.Load()
 	if len(l.nodes) == len(a.nodes) {
 		a = new(*a)
@@ -145,7 +146,7 @@ func (l *Log) nodeNamed(name string) *Node {
 }
 
 // Reserve makes room for further entries, whose names have nameBytes in all.
-func (l *Log) Reserve(entries, nameBytes int) {
+func (l *TenantLog) Reserve(entries, nameBytes int) {
 	a := l.arrays.Load()
 	slots := (l.tenants+entries)*4/3 + 1
 	if l.entries+entries <= len(a.entries) && l.nameBytes+nameBytes <= len(a.names) && slots <= len(a.slots) {
@@ -168,7 +169,7 @@ func grown[T any](s []T, length int) []T {
 }
 
 // withOwnSlots gives a a new hash table, and returns it. A reader of the previous arrays must not see later entries.
-func (a *arrays) withOwnSlots(size int) *arrays {
+func (a *tenantArrays) withOwnSlots(size int) *tenantArrays {
 	old := a.slots
 	a.slots = make([]atomic.Uint64, size)
 	for i := range old {
@@ -186,17 +187,17 @@ func (a *arrays) withOwnSlots(size int) *arrays {
 }
 
 // Len returns the number of entries.
-func (l *Log) Len() int { return l.entries }
+func (l *TenantLog) Len() int { return l.entries }
 
 // At returns the entry with a number from 1 to Len.
-func (l *Log) At(number int) Entry {
+func (l *TenantLog) At(number int) TenantEntry {
 	a := l.arrays.Load()
 	e := &a.entries[number-1]
-	return Entry{a.nameOf(e), a.nodes[e.node], int(e.previous)}
+	return TenantEntry{a.nameOf(e), a.nodes[e.node], int(e.previous)}
 }
 
 // Sum returns the checksum of the first count entries.
-func (l *Log) Sum(count int) uint32 {
+func (l *TenantLog) Sum(count int) uint32 {
 	if count == 0 {
 		return 0
 	}
@@ -204,4 +205,4 @@ func (l *Log) Sum(count int) uint32 {
 }
 
 // Nodes returns the nodes, in the order of their first entries. The result must not be modified.
-func (l *Log) Nodes() []*Node { return l.arrays.Load().nodes[:len(l.nodes)] }
+func (l *TenantLog) Nodes() []*TenantNode { return l.arrays.Load().nodes[:len(l.nodes)] }

@@ -2,11 +2,11 @@ package core
 
 import "time"
 
-// DirectoryStatus describes a pool's tenants file, and how it compares with those of the other balancers.
-type DirectoryStatus struct {
+// TenantsStatus describes a pool's tenants file, and how it compares with those of the other balancers.
+type TenantsStatus struct {
 	File     string         `json:"file,omitempty"` // "" if only other balancers have one
 	Entries  int            `json:"entries"`        // the valid lines
-	Tenants  map[NodeID]int `json:"tenants"`        // their number on each node, without those that are held
+	ByNode   map[NodeID]int `json:"tenants"`        // their number on each node, without those that are held
 	Held     int            `json:"held"`
 	MoveWait time.Duration  `json:"move_wait_ns"`
 	// HeldTenants has the first few of the held tenants, oldest first.
@@ -19,7 +19,7 @@ type DirectoryStatus struct {
 	// Ignored describes the last few lines that were ignored within the past hour.
 	Ignored []string `json:"ignored,omitempty"`
 	// Peers has the balancers whose files have lines that this one lacks.
-	Peers []DirectoryPeer `json:"peers,omitempty"`
+	Peers []TenantsPeer `json:"peers,omitempty"`
 }
 
 // HeldTenant is a tenant whose last line is a hold.
@@ -28,8 +28,8 @@ type HeldTenant struct {
 	Since time.Time `json:"since"` // when this process read the line
 }
 
-// DirectoryPeer compares another balancer's tenants file with this balancer's.
-type DirectoryPeer struct {
+// TenantsPeer compares another balancer's tenants file with this balancer's.
+type TenantsPeer struct {
 	Member  MemberID  `json:"member"`
 	Since   time.Time `json:"since"`
 	Entries int       `json:"entries"`

@@ -1,4 +1,4 @@
-package directory
+package tenantfile
 
 import (
 	"bytes"
@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"roost/internal/config/layout"
-	"roost/internal/config/tenantfile"
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/format/human"
@@ -107,10 +106,10 @@ type Plan struct {
 func (p *Plan) Holds(id core.PoolID) bool { return slices.Contains(p.held, id) }
 
 type planned struct {
-	settings tenantfile.Settings
+	settings Settings
 	moveWait time.Duration
 	isRead   bool // otherwise the pool goes on as it is
-	reader   *tenantfile.Reader
+	reader   *Reader
 	err      error
 }
 
@@ -124,7 +123,7 @@ func (k *Keeper) Prepare(cfg *core.Config) *Plan {
 		case conf.Held:
 			plan.held = append(plan.held, conf.ID)
 		case conf.KeepsData():
-			next := &planned{settings: tenantfile.SettingsOf(conf, edits.Pools[conf.ID].Pins), moveWait: defaultMoveWait}
+			next := &planned{settings: SettingsOf(conf, edits.Pools[conf.ID].Pins), moveWait: defaultMoveWait}
 			if conf.Tenants != nil {
 				next.moveWait = conf.Tenants.MoveWait
 			}
@@ -143,7 +142,7 @@ func (k *Keeper) prepare(plan *Plan, id core.PoolID, next *planned) {
 	if !next.isRead {
 		return
 	}
-	next.reader, next.err = tenantfile.Read(next.settings, mono.Now())
+	next.reader, next.err = Read(next.settings, mono.Now())
 	if next.err != nil {
 		plan.Unreadable = append(plan.Unreadable, layout.Departure{Pool: id, Setting: "tenants", Text: fmt.Sprintf("the tenants file of pool %s cannot be read: %v", id, next.err)})
 		return
@@ -154,7 +153,7 @@ func (k *Keeper) prepare(plan *Plan, id core.PoolID, next *planned) {
 		return
 	}
 	// The running reader may have got further meanwhile. Any other error shows at the next poll.
-	if _, err := next.reader.Update(mono.Now()); errors.Is(err, tenantfile.ErrRewritten) {
+	if _, err := next.reader.Update(mono.Now()); errors.Is(err, ErrRewritten) {
 		plan.Unreadable = append(plan.Unreadable, layout.Departure{Pool: id, Setting: "tenants", Text: fmt.Sprintf("the tenants file of pool %s is being rewritten", id)})
 		return
 	}
