@@ -65,6 +65,7 @@ func New(o Options) *Server {
 	r.changeRoutes()
 	r.rebalanceRoutes()
 	r.groupRoutes()
+	r.tenantsRoute()
 	r.memberRoutes()
 	r.serviceRoutes()
 	r.certificateRoutes()

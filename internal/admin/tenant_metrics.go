@@ -7,7 +7,7 @@ import (
 )
 
 var (
-	tenantsDesc     = newDesc("tenants", "Tenants that the pool's tenants file gives to the node.", "pool", "node")
+	tenantsDesc     = newDesc("tenants", "Tenants that the pool's tenants file gives to the node, including those that it had before their hold.", "pool", "node")
 	heldTenantsDesc = newDesc("held_tenants", "Tenants whose last line in the pool's tenants file is a hold.", "pool")
 	tenantLinesDesc = newDesc("tenant_lines", "Valid lines that this balancer has accepted from the pool's tenants file.", "pool")
 )

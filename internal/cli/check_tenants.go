@@ -2,12 +2,14 @@ package cli
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 
 	"roost/internal/config"
 	"roost/internal/core"
 	"roost/internal/core/mono"
 	"roost/internal/format/human"
+	"roost/internal/plan/tenants"
 	"roost/internal/serve/tenantfile"
 )
 
@@ -43,17 +45,17 @@ func checkTenantsOf(p *core.Pool) (all config.Diagnostics) {
 	}
 	const mostNodes = 10
 	var absent []string
-	tenants := 0
-	for _, n := range r.List.Log.Nodes() {
-		id := core.NodeID(n.Name)
-		if n.Tenants > 0 && id != core.HeldNode && !slices.ContainsFunc(p.Intent.Nodes, func(node core.Node) bool { return node.ID == id }) {
-			absent = append(absent, fmt.Sprintf("%q", n.Name))
-			tenants += n.Tenants
+	refused := 0
+	counts := tenants.Own{List: r.List, Placed: func(string) core.NodeID { return "" }}.CountByNode()
+	for _, id := range slices.Sorted(maps.Keys(counts)) {
+		if !slices.ContainsFunc(p.Intent.Nodes, func(node core.Node) bool { return node.ID == id }) {
+			absent = append(absent, fmt.Sprintf("%q", id))
+			refused += counts[id]
 		}
 	}
 	if absent != nil {
-		report(config.Warning, 0, fmt.Sprintf("the pool has no node %s, which refuses %s", human.FirstFew(absent[:min(len(absent), mostNodes)]), human.Count(tenants, "tenant")),
-			"add the node, or hold those tenants and give them another")
+		report(config.Warning, 0, fmt.Sprintf("the pool has no node %s, which refuses %s", human.FirstFew(absent[:min(len(absent), mostNodes)]), human.Count(refused, "tenant")),
+			"add the node, or give those tenants another with 'roost tenants move'")
 	}
 	return all
 }

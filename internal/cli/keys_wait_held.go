@@ -20,7 +20,8 @@ func waitHeld(o *online) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "wait-held TENANT",
 		Short: "Wait until a held tenant's data may be copied",
-		Long: "Wait-held succeeds once every balancer has the line that holds the tenant, and has nothing of that tenant open.\n" +
+		Long: "Wait-held succeeds once every balancer has the line that holds the tenant, and has nothing of that tenant open,\n" +
+			"in any pool that reads the same file. 'roost tenants move' does that, and all other steps of a move.\n" +
 			"Run it on a balancer whose file already has that line.\n" +
 			"It fails while a member of the cluster is stopped or unreachable, until 'roost members forget'.\n" +
 			"If the balancers form no cluster, run it on each of them. Copy the tenant's data only if it succeeds.",
@@ -29,8 +30,8 @@ func waitHeld(o *online) *cobra.Command {
 		ValidArgsFunction: cobra.NoFileCompletions,
 	}
 	limit := cmd.Flags().Duration("for", 20*time.Second, "fail after this time")
-	cmd.RunE = o.inPool(func(cmd *cobra.Command, c *client.Client, pool core.PoolID, args []string) error {
-		hold, err := awaitHold(cmd.Context(), c, pool, args[0], *limit)
+	cmd.RunE = o.inTenantsPool(func(cmd *cobra.Command, c *client.Client, pools []core.PoolStatus, args []string) error {
+		hold, err := awaitHold(cmd.Context(), c, pools[0].ID, args[0], *limit)
 		switch {
 		case err != nil:
 			return err

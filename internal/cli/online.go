@@ -73,12 +73,8 @@ func (o *online) named() bool { return o.socket != "" || o.url != "" }
 // sockets returns the default paths of the admin socket of 'roost serve'.
 func sockets() []string {
 	var dirs []string
-	if os.Geteuid() != 0 {
-		if dir := os.Getenv("XDG_STATE_HOME"); filepath.IsAbs(dir) {
-			dirs = append(dirs, filepath.Join(dir, "roost"))
-		} else if home := os.Getenv("HOME"); filepath.IsAbs(home) {
-			dirs = append(dirs, filepath.Join(home, ".local", "state", "roost"))
-		}
+	if own := userStateDir(); own != "" && os.Geteuid() != 0 {
+		dirs = append(dirs, own)
 	}
 	dirs = append(dirs, "/run/roost", "/var/lib/roost")
 	for i := range dirs {

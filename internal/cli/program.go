@@ -65,7 +65,7 @@ func program() *cobra.Command {
 	}{
 		{"run", "Run:", []*cobra.Command{serveCommand(), runCommand(), agentCommand(), fnlbCommand(), scrimplbCommand(), demoCommand(), superviseCommand()}},
 		{"look", "Look:", []*cobra.Command{statusCommand(), topCommand(), webCommand(), explainCommand(), tableCommand(), membersCommand(), configCommand(), eventsCommand()}},
-		{"change", "Change:", []*cobra.Command{nodesCommand(), servicesCommand(), poolsCommand(), keysCommand(), rebalanceCommand(), certsCommand(), joinCommand(), leaveCommand(), keyringCommand(), reloadCommand(), upgradeCommand(), stopCommand()}},
+		{"change", "Change:", []*cobra.Command{nodesCommand(), servicesCommand(), poolsCommand(), keysCommand(), tenantsCommand(), rebalanceCommand(), certsCommand(), joinCommand(), leaveCommand(), keyringCommand(), reloadCommand(), upgradeCommand(), stopCommand()}},
 		{"tools", "Tools:", []*cobra.Command{keygenCommand(), checkCommand(), schemaCommand(), renderCommand(), storeCommand(), versionCommand()}},
 	} {
 		root.AddGroup(&cobra.Group{ID: g.id, Title: g.title})

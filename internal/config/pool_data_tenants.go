@@ -22,7 +22,7 @@ func (p *poolDraft) tenantsSetting(d *decoder) setting {
 		p.tenantsFile.Path = d.fileName(v)
 	}
 	return setting{name: "tenants", kind: "file", ifWritten: true, read: read,
-		doc: "With `keeps: data`: a file with two columns, a tenant and its node or `held`. Only append to it; new lines apply at once. Without `shards`, a tenant that it does not list is refused. See [Tenants and repositories](../uses/stores.md#tenants-and-repositories)."}
+		doc: "With `keeps: data`: a file with two columns, a tenant and its node. Only append to it; new lines apply at once. Without `shards`, a tenant that it does not list is refused. See [Tenants and repositories](../uses/stores.md#tenants-and-repositories)."}
 }
 
 func (p *poolDraft) moveWaitSetting(d *decoder) setting {
@@ -50,9 +50,11 @@ func (p *poolDraft) checkTenants(d *decoder) {
 	}
 	p.conf.Tenants = new(p.tenantsFile)
 	in.Unhashed = !p.shards.written()
-	isReserved := func(id core.NodeID) bool { return strings.EqualFold(string(id), string(core.HeldNode)) }
+	isReserved := func(id core.NodeID) bool {
+		return strings.EqualFold(string(id), string(core.HeldNode)) || strings.EqualFold(string(id), string(core.RemovedNode))
+	}
 	if slices.ContainsFunc(in.Shards, isReserved) || slices.ContainsFunc(in.Nodes, func(n core.Node) bool { return isReserved(n.ID) }) {
-		d.fail(p.tenants, CodeConflict, "give that node another name", "a node cannot be named held, because that word holds a tenant")
+		d.fail(p.tenants, CodeConflict, "give that node another name", "a node cannot be named held or removed, because those words have a meaning in the tenants file")
 	}
 }
 

@@ -6,7 +6,7 @@ import "time"
 type TenantsStatus struct {
 	File     string         `json:"file,omitempty"` // "" if only other balancers have one
 	Entries  int            `json:"entries"`        // the valid lines
-	ByNode   map[NodeID]int `json:"tenants"`        // their number on each node, without those that are held
+	ByNode   map[NodeID]int `json:"tenants"`        // their number on each node; held tenants count for the node with their data
 	Held     int            `json:"held"`
 	MoveWait time.Duration  `json:"move_wait_ns"`
 	// HeldTenants has the first few of the held tenants, oldest first.
@@ -14,8 +14,9 @@ type TenantsStatus struct {
 	// Overdue has those of HeldTenants that have been held for longer than MoveWait.
 	Overdue []HeldTenant `json:"overdue,omitempty"`
 	// Fault is why new lines of the file do not apply. If Refused is set, no tenant is served either.
-	Fault   string `json:"fault,omitempty"`
-	Refused bool   `json:"refused,omitempty"`
+	Fault     string `json:"fault,omitempty"`
+	Refused   bool   `json:"refused,omitempty"`
+	IsStalled bool   `json:"stalled,omitempty"` // the fault is a read that does not end
 	// Ignored describes the last few lines that were ignored within the past hour.
 	Ignored []string `json:"ignored,omitempty"`
 	// Peers has the balancers whose files have lines that this one lacks.
@@ -25,7 +26,9 @@ type TenantsStatus struct {
 // HeldTenant is a tenant whose last line is a hold.
 type HeldTenant struct {
 	Name  string    `json:"name"`
-	Since time.Time `json:"since"` // when this process read the line
+	Node  NodeID    `json:"node"`           // the node that has its data
+	Hold  string    `json:"hold,omitempty"` // the name of the hold
+	Since time.Time `json:"since"`          // when this process read the line
 }
 
 // TenantsPeer compares another balancer's tenants file with this balancer's.

@@ -4,8 +4,11 @@ import (
 	"time"
 )
 
-// HeldNode stands in a tenants file in place of a node, while the tenant is moved.
-const HeldNode NodeID = "held"
+// These words stand in a tenants file in place of a node.
+const (
+	HeldNode    NodeID = "held"    // the tenant is being moved
+	RemovedNode NodeID = "removed" // the tenant is refused, until it signs up again
+)
 
 // TenantsFile holds the settings of a pool's tenants file, which is read apart from the configuration.
 type TenantsFile struct {
@@ -32,7 +35,7 @@ type TenantList struct {
 	IsUnread bool
 }
 
-// NodeOf returns the node in a tenant's last line, which may be HeldNode, or "" if it has none. d may be nil.
+// NodeOf returns the node in a tenant's last line, which may be HeldNode or RemovedNode, or "" if it has none. d may be nil.
 func (d *TenantList) NodeOf(tenant string) NodeID {
 	if d != nil {
 		if node, _ := d.Log.Find([]byte(tenant)); node != nil {
@@ -44,7 +47,7 @@ func (d *TenantList) NodeOf(tenant string) NodeID {
 
 // Claim is another balancer's last line for a tenant.
 type Claim struct {
-	Node    NodeID `json:"node"`    // or HeldNode; "" if several balancers disagree
+	Node    NodeID `json:"node"`    // or HeldNode or RemovedNode; "" if several balancers disagree
 	Version int    `json:"version"` // 1 for the tenant's first valid line, 2 for its second, and so on
 }
 
@@ -75,6 +78,8 @@ func (p *PoolView) FindTenant(d *TenantList, key []byte, hash KeyHash) Tenant {
 	switch node, _ := d.Log.Find(key); {
 	case node != nil && NodeID(node.Name) == HeldNode:
 		return Tenant{Node: NoNode, IsListed: true, Obstacle: TenantHeld}
+	case node != nil && NodeID(node.Name) == RemovedNode:
+		t = Tenant{Node: NoNode, IsListed: true, Obstacle: TenantUnknown}
 	case node != nil:
 		t = Tenant{Name: NodeID(node.Name), Node: p.listedNode(node), IsListed: true}
 	case d.Unhashed && p.Table.Exception(hash) == nil:
@@ -83,13 +88,28 @@ func (p *PoolView) FindTenant(d *TenantList, key []byte, hash KeyHash) Tenant {
 		t = p.tenantByTable(hash)
 	}
 	switch claim, isClaimed := d.Claims[string(key)]; {
-	case !isClaimed, claim.Node == t.Name && t.Name != "":
+	case !isClaimed, claim.Node == t.Name && t.Name != "", claim.Node == RemovedNode && t.Name == "":
 	case claim.IsMove(), t.Name == "": // the lines are probably on their way
 		t.Obstacle = TenantHeld
 	default:
 		t.Obstacle = LayoutsDiffer
 	}
 	return t
+}
+
+// NodeBeforeHold returns the node that has the data of a held tenant, or "" if the tenant is not held.
+func (p *PoolView) NodeBeforeHold(d *TenantList, key []byte) NodeID {
+	if d == nil {
+		return ""
+	}
+	node, number := d.Log.Find(key)
+	if node == nil || NodeID(node.Name) != HeldNode {
+		return ""
+	}
+	if previous := d.Log.At(number).Previous; previous > 0 {
+		return NodeID(d.Log.At(previous).Node.Name)
+	}
+	return p.tenantByTable(p.Table.Hash.Sum(key)).Name
 }
 
 func (p *PoolView) tenantByTable(hash KeyHash) Tenant {

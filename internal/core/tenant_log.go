@@ -31,8 +31,8 @@ type TenantEntry struct {
 
 // TenantLog holds the valid lines of a tenants file, in their order, and finds the last one of each tenant. It only grows.
 //
-// One goroutine at a time appends and reads entries. Any number of others may call [TenantLog.Find] meanwhile, which takes no lock
-// and allocates nothing. An append takes constant time on average. The entries contain no pointers, so a million
+// One goroutine at a time appends entries. Any number of others may call [TenantLog.Find] and [TenantLog.At] meanwhile, which take
+// no lock and allocate nothing. An append takes constant time on average. The entries contain no pointers, so a million
 // tenants cost the garbage collector nothing.
 type TenantLog struct {
 	seed   maphash.Seed

@@ -54,11 +54,15 @@ type Client struct {
 	token     string
 	agent     string
 	addresses []string // addresses to dial, as shown in error messages
+	isOverTCP bool
 	http      *http.Client
 
 	dryRun bool
 	etag   string
 }
+
+// IsOverTCP reports whether the client uses an admin listener, so that the balancer may be on another machine.
+func (c *Client) IsOverTCP() bool { return c.isOverTCP }
 
 // DryRun returns a client whose methods that return api.Changed only fill in its Preview and change
 // nothing. The client rejects all other calls that would make a change.

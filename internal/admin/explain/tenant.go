@@ -1,6 +1,7 @@
 package explain
 
 import (
+	"cmp"
 	"fmt"
 
 	"roost/internal/admin/api"
@@ -16,8 +17,8 @@ func describeTenant(a *api.Key, p *core.PoolView, hash core.KeyHash) {
 	a.Warning = whyTenantIsRefused(p, d, a.Key, t)
 	a.Homes = []core.NodeID{}
 	a.Next = []core.NodeID{}
-	if t.Name != "" && (d == nil || !d.IsUnread) {
-		a.Homes = append(a.Homes, t.Name)
+	if home := cmp.Or(t.Name, p.NodeBeforeHold(d, []byte(a.Key))); home != "" && (d == nil || !d.IsUnread) {
+		a.Homes = append(a.Homes, home)
 	}
 	a.Listing = listingOf(d, t)
 	if t.IsListed {
@@ -47,6 +48,8 @@ func listingOf(d *core.TenantList, t core.Tenant) string {
 		return ""
 	case !t.IsListed:
 		return "unlisted"
+	case t.Obstacle == core.TenantUnknown:
+		return "removed"
 	case t.Name == "":
 		return "held"
 	}
@@ -73,10 +76,12 @@ func whyTenantIsRefused(p *core.PoolView, d *core.TenantList, key string, t core
 	switch {
 	case d != nil && d.Obstacle != core.NoObstacle:
 		return "the pool's tenants file is unreadable or incomplete, so no tenant is served; see 'roost status'"
-	case t.Obstacle == core.TenantHeld && t.IsListed && t.Name == "":
-		return "the tenant is held, so its requests wait until a line gives it a node"
+	case d.NodeOf(key) == core.HeldNode:
+		return fmt.Sprintf("the tenant is held, so its requests wait until a line gives it a node; it was on node %s", p.NodeBeforeHold(d, []byte(key)))
 	case t.Obstacle == core.TenantHeld:
 		return "another balancer has lines for the tenant that this one lacks, so its requests wait; see 'roost status'"
+	case t.Obstacle == core.TenantUnknown && t.IsListed:
+		return "the tenant is removed, so it is refused until it signs up again"
 	case t.Obstacle == core.TenantUnknown:
 		return "the tenants file does not list it, so it is refused"
 	case t.Obstacle == core.LayoutsDiffer, p.IsDisputed([]byte(key), t):

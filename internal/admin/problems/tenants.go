@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"roost/internal/core"
+	"roost/internal/format/columns"
 	"roost/internal/format/human"
 )
 
@@ -27,6 +28,9 @@ func (f *finder) tenantsFile(p *core.PoolStatus) {
 	case d.Refused:
 		f.errorf("tenants_file_failed", subject, "The tenants of pool %s are refused, because %s", p.ID, d.Fault).
 			fix(restore + " An older file would send moved tenants back to their old copies.")
+	case d.IsStalled:
+		f.errorf("tenants_file_failed", subject, "Sign-ups and moves in pool %s do not apply, because %s", p.ID, d.Fault).
+			fix("Check the disk or the share that has %s.", d.File)
 	case d.Fault != "":
 		f.errorf("tenants_file_failed", subject, "Sign-ups and moves in pool %s do not apply, because %s", p.ID, d.Fault).
 			fix(restore + " With --dry-run, that lists the tenants which change.")
@@ -36,17 +40,24 @@ func (f *finder) tenantsFile(p *core.PoolStatus) {
 			fix("Follow the advice for each line by appending. Do not correct them in place.").Details = d.Ignored
 	}
 	if len(d.Overdue) > 0 {
-		var names []string
-		for _, t := range d.Overdue {
-			names = append(names, t.Name)
-		}
-		f.errorf("tenant_held", subject, "Pool %s refuses tenants that have been held for longer than its move_wait: %s", p.ID, quoteAll(names, len(names))).
-			since(d.Overdue[0].Since).fix("Append a line with the node that has the tenant's data. Its previous node calls the move off.")
+		f.overdueTenants(p, d.Overdue)
 	}
 	f.absentNodesOfTenants(p)
 	for i := range d.Peers {
 		f.otherTenants(p, &d.Peers[i])
 	}
+}
+
+// overdueTenants reports the tenants that have been held for longer than move_wait.
+func (f *finder) overdueTenants(p *core.PoolStatus, overdue []core.HeldTenant) {
+	var names []string
+	for _, t := range overdue {
+		names = append(names, fmt.Sprintf("%q on %s", t.Name, t.Node))
+	}
+	first := overdue[0]
+	callOff := strings.TrimSuffix(fmt.Sprintf("%s,%s,%s", columns.Quoted(first.Name), first.Node, first.Hold), ",")
+	f.errorf("tenant_held", poolSubject(p.ID, ""), "Pool %s refuses tenants that have been held for longer than its move_wait: %s", p.ID, strings.Join(names, ", ")).
+		since(first.Since).fix("Let the move finish, or run its command again if that has crashed. The line %s calls the oldest move off; its old copy must then accept writes again.", callOff)
 }
 
 // absentNodesOfTenants reports the nodes that only the tenants file names.
@@ -58,7 +69,7 @@ func (f *finder) absentNodesOfTenants(p *core.PoolStatus) {
 	}
 	for _, id := range slices.Sorted(maps.Keys(absent))[:min(len(absent), most)] {
 		f.errorf("shard_absent", poolSubject(p.ID, id), "Node %s of pool %s is absent, so %s", id, p.ID, refusedTenants(p, id)).
-			fix("Add it under that name. If the name in the tenants file is wrong, hold those tenants, and then give them their node.")
+			fix("Add it under that name. If the name in the tenants file is wrong, run 'roost tenants move' for those tenants, with 'true' as the script.")
 	}
 }
 

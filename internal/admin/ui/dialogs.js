@@ -137,7 +137,7 @@ async function explainKey({ key, masked, homes, spread, rate, busy, about: sampl
       ["Placed", where.placed], ["Memory", where.remembered?.text], uses(where.spread), load,
     ]);
     openDialog(key, [element("div", { role: "alert" }, caution(where.warning), details)],
-      [pinned && action("Unpin", "u", () => unpin(key)), !view.tenants && action("Pin", "p", () => pin(key, where.homes))]);
+      [pinned && !view.tenants && action("Unpin", "u", () => unpin(key)), !view.tenants && action("Pin", "p", () => pin(key, where.homes))]);
   } catch (error) {
     if (isOpen()) openDialog(key, [failure(`Failed to look up this key: ${error.message}.`)]);
   }

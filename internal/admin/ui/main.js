@@ -19,6 +19,7 @@ function explainSelected() {
 function changeSelected(letter) {
   const node = selectedNode(), { key } = selected;
   if (readOnly) toast("This login is read-only.");
+  else if (view.tenants && (letter === "p" || (key && letter === "u"))) toast("A tenant changes its node only by 'roost tenants move'.");
   else if (key?.masked && letter !== "d") toast(MASKED);
   else if (letter === "p") pin(key?.key, key?.homes ?? (node && [node.id]));
   else if (key && letter === "u") unpin(key.key);

@@ -7,7 +7,7 @@ function showTenants() {
     ["Requests/s", number(totals.rate)], ["Errors", percent(totals.errors), totals.errors && "error"],
   ]);
   const unlisted = tenants.held_count - tenants.held.length;
-  setLines($("held"), tenants.held.map(({ name, since }) => `${name}, for ${duration(secondsSince(since))}`));
+  setLines($("held"), tenants.held.map(({ name, node, since }) => `${name} on ${node}, for ${duration(secondsSince(since))}`));
   setText($("noHeld"), !tenants.held_count ? "No tenant is held." : unlisted ? `And ${whole(unlisted)} more.` : "");
   showKeys();
 }

@@ -96,6 +96,9 @@ func (s *scene) eventText(text string, attributes json.RawMessage) string {
 			text += ": " + s.hideKey(core.PoolID(pool), problems.PlainReason(value))
 		}
 	}
+	if tenant := take("tenant"); tenant != "" && !s.hider(core.PoolID(pool))(tenant) {
+		text = strings.Replace(text, "tenant", "tenant "+strconv.Quote(tenant), 1)
+	}
 	var details []string
 	for _, name := range slices.Sorted(maps.Keys(attrs)) {
 		if !slices.Contains([]string{"epoch", "digest", "revision", "slots", "health", "was_health", "admin_state", "key", "key_prefix", "expires", "read_only"}, name) {

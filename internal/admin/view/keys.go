@@ -1,6 +1,7 @@
 package view
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -97,8 +98,8 @@ func homes(p *core.PoolView, k *hitrate.BusyKey, now mono.Time) []core.NodeID {
 	if p.Table.Sharded { // also while its node is out of service
 		d := p.Live.Tenants.Load()
 		hasName := d == nil || p.Table.Hash.Sum([]byte(k.Name)) == key
-		if t := p.FindTenant(d, []byte(k.Name), key); t.Name != "" && hasName {
-			ids = append(ids, t.Name)
+		if home := cmp.Or(p.FindTenant(d, []byte(k.Name), key).Name, p.NodeBeforeHold(d, []byte(k.Name))); home != "" && hasName {
+			ids = append(ids, home)
 		}
 		return ids
 	}

@@ -58,7 +58,7 @@ func listedTenants(d *core.DataStatus) int {
 	if d.Tenants == nil {
 		return 0
 	}
-	n := d.Tenants.Held
+	n := 0
 	for _, onNode := range d.Tenants.ByNode {
 		n += onNode
 	}

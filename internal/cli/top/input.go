@@ -184,11 +184,15 @@ func (s *state) actOnNode(id core.NodeID, key rune) call {
 		return s.ask(drain(s.view.Pool, id))
 	case key == 'u':
 		return s.ask(undrain(s.view.Pool, id))
+	case key == 'p' && !s.hasPins():
+		s.setNotice(plain.of(noPinsNotice))
 	case key == 'p':
 		s.dialog = s.keyPicker(id)
 	}
 	return nil
 }
+
+const noPinsNotice = "A tenant changes its node only by 'roost tenants move'."
 
 func (s *state) actOnKey(name string, key rune) call {
 	switch {
@@ -197,6 +201,8 @@ func (s *state) actOnKey(name string, key rune) call {
 	case s.refuseChange():
 	case key == 'd':
 		s.setNotice(plain.of("Only a node can be drained, and this is a key."))
+	case !s.hasPins():
+		s.setNotice(plain.of(noPinsNotice))
 	case key == 'u':
 		return s.ask(unpin(s.view.Pool, name))
 	case key == 'p':

@@ -29,7 +29,7 @@ func (s *state) explainNode(id core.NodeID) call {
 		title:   "Node " + string(id),
 		content: func(s *state) []line { return s.nodeDetails(id) },
 		act:     func(s *state, key rune) call { return s.actOnNode(id, key) },
-		hints:   nodeHints(),
+		hints:   s.nodeHints(),
 	}
 	s.dialog = p
 	if s.view.Groups == nil {
@@ -38,9 +38,23 @@ func (s *state) explainNode(id core.NodeID) call {
 	return s.loadGroups(p, id)
 }
 
-func nodeHints() []line { return []line{hint("d", "drain"), hint("u", "undrain"), hint("p", "pin")} }
+func (s *state) nodeHints() []line {
+	hints := []line{hint("d", "drain"), hint("u", "undrain")}
+	if s.hasPins() {
+		hints = append(hints, hint("p", "pin"))
+	}
+	return hints
+}
 
-func keyHints() []line { return []line{hint("p", "pin"), hint("u", "unpin")} }
+// hasPins reports whether the pool accepts pins by command.
+func (s *state) hasPins() bool { return s.view == nil || s.view.Tenants == nil }
+
+func (s *state) keyHints() []line {
+	if !s.hasPins() {
+		return nil
+	}
+	return []line{hint("p", "pin"), hint("u", "unpin")}
+}
 
 func (s *state) nodeState(n *api.ViewNode) []line {
 	return []line{
@@ -89,7 +103,7 @@ func (s *state) explain(name string) call {
 		title:   "Key " + name,
 		content: fixed(dim.of("Looking up the key…")),
 		act:     func(s *state, key rune) call { return s.actOnKey(name, key) },
-		hints:   keyHints(),
+		hints:   s.keyHints(),
 	}
 	s.dialog = p
 	pool := s.view.Pool

@@ -125,10 +125,10 @@ func (s *state) selection() []line {
 }
 
 func (s *state) poolHints() []line {
-	changes := nodeHints()
+	changes := s.nodeHints()
 	other := "keys"
 	if s.inKeys {
-		changes = keyHints()
+		changes = s.keyHints()
 		other = "nodes"
 	} else if s.view.Groups != nil {
 		other = "groups"

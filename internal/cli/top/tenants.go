@@ -15,7 +15,7 @@ func (s *state) tenantTotals() line {
 	}
 	var held []string
 	for _, h := range t.Held {
-		held = append(held, short(h.Name)+s.duration(h.Since))
+		held = append(held, short(h.Name)+" on "+string(h.Node)+s.duration(h.Since))
 	}
 	return warn.of(" " + human.Thousands(t.HeldCount) + " held: " + strings.Join(held, ", "))
 }

@@ -23,6 +23,8 @@ type Format struct {
 	Name, Value string // what the columns hold, for messages: "client" and "group"
 	// Quote quotes a value for a message.
 	Quote func(string) string
+	// Third matches the values that a third column may have. If it is nil, there is no such column.
+	Third *regexp.Regexp
 }
 
 // Mistake is why a line cannot be read. Its Cause is "" for a good line.
@@ -41,18 +43,30 @@ func IsSpreadsheetHint(line string) bool {
 
 // Split returns the columns of a line. Both are "" for an empty row.
 func (f *Format) Split(line string) (name, value string, m Mistake) {
+	name, value, _, m = f.SplitThree(line)
+	return name, value, m
+}
+
+// SplitThree is like Split, and also returns the third column, which may be "".
+func (f *Format) SplitThree(line string) (name, value, third string, m Mistake) {
 	if !utf8.ValidString(line) {
-		return "", "", Mistake{"the line is not UTF-8", "save the file as CSV in UTF-8"}
+		return "", "", "", Mistake{"the line is not UTF-8", "save the file as CSV in UTF-8"}
 	}
 	if f.Separator == ' ' {
 		if strings.ContainsAny(line, ",;") && !strings.Contains(line, `"`) {
-			return "", "", Mistake{"the line has a comma or a semicolon, but the first line is separated by spaces", "if the first line is a title, begin it with #"}
+			return "", "", "", Mistake{"the line has a comma or a semicolon, but the first line is separated by spaces", "if the first line is a title, begin it with #"}
 		}
 		line = strings.ReplaceAll(line, "\t", " ")
 	}
 	name, line, m.Cause = cutColumn(line, f.Separator)
 	if m.Cause == "" {
 		value, line, m.Cause = cutColumn(line, f.Separator)
+	}
+	if m.Cause == "" && f.Third != nil && line != "" {
+		if column, rest, _ := cutColumn(line, f.Separator); f.Third.MatchString(column) {
+			third = column
+			line = rest
+		}
 	}
 	switch {
 	case m.Cause != "":
@@ -68,7 +82,7 @@ func (f *Format) Split(line string) (name, value string, m Mistake) {
 	case strings.Contains(name, "E+") && roundedNumber.MatchString(name):
 		m = Mistake{fmt.Sprintf("%s is a number that a spreadsheet has rounded", f.Quote(name)), "format the column as text, and enter the values again"}
 	}
-	return name, value, m
+	return name, value, third, m
 }
 
 // FindSeparator guesses the separator of a line, preferring the characters least likely to be part of a value.

@@ -12,14 +12,14 @@ import (
 // SyncDir makes the changes to a directory's entries survive a power cut. It does nothing where that is impossible: some
 // network file systems cannot flush a directory, and this user may be allowed to write it but not to open it.
 func SyncDir(dir string) error {
-	if err := syncDir(dir); !isRefusal(err) {
+	if err := syncDir(dir); !IsRefusal(err) {
 		return err
 	}
 	return nil
 }
 
 // CanSyncDir reports whether SyncDir has an effect on dir.
-func CanSyncDir(dir string) bool { return !isRefusal(syncDir(dir)) }
+func CanSyncDir(dir string) bool { return !IsRefusal(syncDir(dir)) }
 
 func syncDir(dir string) error {
 	d, err := os.Open(dir)
@@ -29,9 +29,9 @@ func syncDir(dir string) error {
 	return errors.Join(d.Sync(), d.Close())
 }
 
-// isRefusal reports whether an error of syncDir means that the directory can never be flushed. Old CIFS mounts
+// IsRefusal reports whether an error of a flush means that the file or directory can never be flushed. Old CIFS mounts
 // give EINVAL, and virtiofs gives EBADF.
-func isRefusal(err error) bool {
+func IsRefusal(err error) bool {
 	refusals := []error{syscall.EINVAL, syscall.EBADF, errors.ErrUnsupported, fs.ErrPermission}
 	return slices.ContainsFunc(refusals, func(refusal error) bool { return errors.Is(err, refusal) })
 }

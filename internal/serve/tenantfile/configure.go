@@ -1,13 +1,12 @@
 package tenantfile
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -34,7 +33,7 @@ const (
 
 // New returns a Keeper with the records of the previous process. It must be called before Peers.Open.
 func New(o Options) (*Keeper, error) {
-	k := &Keeper{o: o, wake: make(chan struct{}, 1), heard: inbox{arrived: make(chan struct{}, 1)}}
+	k := &Keeper{o: o, wake: make(chan struct{}, 1), unsaved: make(chan struct{}, 1), heard: inbox{arrived: make(chan struct{}, 1)}}
 	if o.Inherited == nil {
 		k.records, _ = atomicfile.LoadJSON[map[core.PoolID]*record](o.File)
 	} else if err := json.Unmarshal(o.Inherited, &k.records); err != nil {
@@ -51,41 +50,6 @@ func New(o Options) (*Keeper, error) {
 	return k, nil
 }
 
-// State returns the records for the process that is to replace this one.
-func (k *Keeper) State() []byte {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.encode()
-}
-
-// encode returns the records that are not empty.
-func (k *Keeper) encode() []byte {
-	all := map[core.PoolID]*record{}
-	for id, r := range k.records {
-		if r.Accepted.Count > 0 || r.Remaps > 0 || len(r.Peers) > 0 {
-			all[id] = r
-		}
-	}
-	text, _ := json.Marshal(all) // cannot fail for this type
-	return text
-}
-
-// share saves the records and publishes the summaries, if they have changed.
-func (k *Keeper) share() {
-	if !k.mayWrite {
-		return
-	}
-	if text := k.encode(); !bytes.Equal(text, k.saved) {
-		k.saved = text
-		k.o.File.Save(text)
-	}
-	summaries := k.summaries()
-	if text, _ := json.Marshal(summaries); !bytes.Equal(text, k.published) && (len(summaries) > 0 || k.published != nil) {
-		k.published = text
-		k.topic.Publish(text)
-	}
-}
-
 // Plan is the result of Prepare.
 type Plan struct {
 	// Departures has the files that do not continue the accepted ones.
@@ -95,6 +59,9 @@ type Plan struct {
 	// Unheld has those of Departures that ignore all lines of a tenant which has a node without them. A move may have lost
 	// its hold when the file was shortened, so they cannot be confirmed.
 	Unheld []layout.Departure
+	// Unnamed has those of Departures that give tenants other nodes, unless the last Plan had the same changes. So an
+	// operator has been shown the tenants before a confirmation can move them.
+	Unnamed []layout.Departure
 	// IsConfirmed makes Commit accept the departures. It also drops the claims of the balancers that are gone.
 	IsConfirmed bool
 
@@ -144,49 +111,84 @@ func (k *Keeper) prepare(plan *Plan, id core.PoolID, next *planned) {
 	}
 	next.reader, next.err = Read(next.settings, mono.Now())
 	if next.err != nil {
-		plan.Unreadable = append(plan.Unreadable, layout.Departure{Pool: id, Setting: "tenants", Text: fmt.Sprintf("the tenants file of pool %s cannot be read: %v", id, next.err)})
+		plan.Unreadable = append(plan.Unreadable, departure(id, "the tenants file of pool %s cannot be read: %v", id, next.err))
 		return
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.records[id] == nil {
+	accepted, hasRecord := k.acceptedOf(id)
+	if !hasRecord {
 		return
 	}
 	// The running reader may have got further meanwhile. Any other error shows at the next poll.
-	if _, err := next.reader.Update(mono.Now()); errors.Is(err, ErrRewritten) {
-		plan.Unreadable = append(plan.Unreadable, layout.Departure{Pool: id, Setting: "tenants", Text: fmt.Sprintf("the tenants file of pool %s is being rewritten", id)})
+	if _, err := next.reader.Update(mono.Now(), unshared()); errors.Is(err, ErrRewritten) {
+		plan.Unreadable = append(plan.Unreadable, departure(id, "the tenants file of pool %s is being rewritten", id))
 		return
 	}
-	if accepted := k.records[id].Accepted; !next.reader.List.BeginsWith(accepted) {
-		text := fmt.Sprintf("the tenants of pool %s no longer begin with the %s that this balancer has accepted", id, human.Count(accepted.Count, "valid line"))
-		if p != nil && p.list != nil {
-			text += describeChanges(p.list, next.reader.List)
-		}
-		plan.Departures = append(plan.Departures, layout.Departure{Pool: id, Setting: "tenants", Text: text})
-		if tenant, node, ok := next.reader.List.FirstUnheld(); ok {
-			text := fmt.Sprintf("the tenants file of pool %s is rewritten, and its line that gives %q node %s is ignored, because no hold comes before it", id, tenant, node)
-			plan.Unheld = append(plan.Unheld, layout.Departure{Pool: id, Setting: "tenants", Text: text})
-		}
+	if next.reader.List.BeginsWith(accepted) {
+		return
+	}
+	changes, isNamed := k.nameChanges(p, next.reader.List)
+	d := departure(id, "the tenants of pool %s no longer begin with the %s that this balancer has accepted%s", id, human.Count(accepted.Count, "valid line"), changes)
+	plan.Departures = append(plan.Departures, d)
+	if !isNamed {
+		plan.Unnamed = append(plan.Unnamed, d)
+	}
+	if tenant, node, ok := next.reader.List.FirstUnheld(); ok {
+		plan.Unheld = append(plan.Unheld, departure(id,
+			"the tenants file of pool %s is rewritten, and its line that gives %q node %s is ignored, because no hold comes before it", id, tenant, node))
 	}
 }
 
-func describeChanges(was, now *tenants.List) string {
-	count, first := was.ChangesTo(now, maxListedChanges)
-	if count == 0 {
-		return ", although each of those tenants keeps its node"
+func departure(id core.PoolID, format string, args ...any) layout.Departure {
+	return layout.Departure{Pool: id, Setting: "tenants", Text: fmt.Sprintf(format, args...)}
+}
+
+func (k *Keeper) acceptedOf(id core.PoolID) (accepted tenants.Mark, hasRecord bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if r := k.records[id]; r != nil {
+		return r.Accepted, true
+	}
+	return tenants.Mark{}, false
+}
+
+// nameChanges returns a clause with the tenants of p that have another node in next. isNamed is false if there are
+// some, and the last call had other ones. p may be nil.
+func (k *Keeper) nameChanges(p *pool, next *tenants.List) (clause string, isNamed bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if p == nil || p.list == nil {
+		return "", true
 	}
 	var parts []string
-	for _, c := range first {
-		change := fmt.Sprintf(" from %s to %s", c.From, c.To)
-		if c.To == "" {
-			change = fmt.Sprintf(" on %s is no longer listed", c.From)
+	count := 0
+	sum := crc32.NewIEEE()
+	for c := range p.list.ChangesTo(next) {
+		count++
+		text := describeChange(c)
+		sum.Write([]byte(text))
+		if count <= maxListedChanges {
+			parts = append(parts, text)
 		}
-		parts = append(parts, strconv.Quote(c.Tenant)+change)
 	}
-	if count > len(first) {
-		parts = append(parts, "and "+human.Thousands(count-len(first))+" more")
+	if count == 0 {
+		return ", although each of those tenants keeps its node", true
 	}
-	return fmt.Sprintf(", which changes %s (%s)", human.Count(count, "tenant"), strings.Join(parts, ", "))
+	if count > len(parts) {
+		parts = append(parts, "and "+human.Thousands(count-len(parts))+" more")
+	}
+	isNamed = p.namedSum == sum.Sum32()
+	p.namedSum = sum.Sum32()
+	return fmt.Sprintf(", which changes %s (%s)", human.Count(count, "tenant"), strings.Join(parts, ", ")), isNamed
+}
+
+func describeChange(c tenants.Change) string {
+	switch {
+	case c.To == "":
+		return fmt.Sprintf("%q on %s is no longer listed", c.Tenant, c.From)
+	case c.From == "":
+		return fmt.Sprintf("%q from its pin or shard to %s", c.Tenant, c.To)
+	}
+	return fmt.Sprintf("%q from %s to %s", c.Tenant, c.From, c.To)
 }
 
 // Pause makes the tenants wait whose lists plan replaces. Otherwise the old list could meet the new shards.
@@ -210,6 +212,18 @@ func (k *Keeper) setPaused(isPaused func(core.PoolID) bool) {
 
 // Commit puts plan into effect. The snapshot must have its configuration.
 func (k *Keeper) Commit(plan *Plan) {
+	for _, next := range plan.pools {
+		if next.isRead && next.err == nil {
+			next.reader.Update(mono.Now(), unshared()) // an error shows at the next poll
+		}
+	}
+	k.replacePools(plan)
+	if plan.IsConfirmed && len(plan.pools) > 0 { // a restart must not ask for the confirmation again
+		k.save()
+	}
+}
+
+func (k *Keeper) replacePools(plan *Plan) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	records := map[core.PoolID]*record{}
@@ -239,9 +253,6 @@ func (k *Keeper) commit(id core.PoolID, next *planned, isConfirmed bool) *pool {
 			aheadSince: map[core.MemberID]time.Time{}, asking: map[core.MemberID]bool{}}
 		if p.record == nil {
 			p.record = &record{}
-		}
-		if next.err == nil {
-			p.reader.Update(mono.Now()) // an error shows at the next poll
 		}
 		if isConfirmed && next.err == nil && !p.reader.List.BeginsWith(p.Accepted) {
 			p.Accepted = tenants.Mark{}

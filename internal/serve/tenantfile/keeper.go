@@ -5,7 +5,10 @@
 //
 //	reader.go       follows one file
 //	lines.go        the syntax of its lines
-//	keeper.go       the state, and the poll for new lines
+//	keeper.go       the state, and what requests see of it
+//	poll.go         the poll for new lines
+//	records.go      what the next process must know
+//	list.go         the accepted list as a file
 //	configure.go    a start, a reload and an upgrade
 //	peers.go        the lists of the other balancers
 //	held.go         whether a tenant's data may be copied
@@ -14,11 +17,9 @@ package tenantfile
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
-	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -32,11 +33,8 @@ import (
 	"roost/internal/plan/tenants"
 )
 
-const (
-	pollEvery = 100 * time.Millisecond
-	// movingFor is how long after a move the engine looks for responses from the old node.
-	movingFor = 10 * time.Second
-)
+// movingFor is how long after a move the engine looks for responses from the old node.
+const movingFor = 10 * time.Second
 
 // Engine is the part of the data path that a Keeper uses.
 type Engine interface {
@@ -67,21 +65,17 @@ type Keeper struct {
 	wake  chan struct{} // the pools have changed
 	heard inbox
 
+	unsaved chan struct{} // the records may have changed
+	saving  sync.Mutex    // taken before mu, and held while they are written
+	saved   []byte
+
 	hasMetPeer atomic.Bool
 
-	mu      sync.Mutex
-	pools   map[core.PoolID]*pool   // all that keep data, because another balancer may have a file for one that has none here
-	records map[core.PoolID]*record // also of the pools that await the confirmation of their layouts
-	// saved and published are the last texts, so that they are not repeated.
-	saved, published []byte
-	mayWrite         bool // this process owns the file of records
-}
-
-// record is what the next process must know of a pool.
-type record struct {
-	Accepted tenants.Mark                    `json:"accepted"`
-	Remaps   int                             `json:"remaps,omitempty"`
-	Peers    map[core.MemberID]*tenants.Peer `json:"peers,omitempty"`
+	mu        sync.Mutex              // never held during I/O
+	pools     map[core.PoolID]*pool   // all that keep data, because another balancer may have a file for one that has none here
+	records   map[core.PoolID]*record // also of the pools that await the confirmation of their layouts
+	published []byte                  // the last summaries, so that they are not repeated
+	mayWrite  bool                    // this process owns the file of records
 }
 
 // pool is the state of one pool's file.
@@ -94,11 +88,13 @@ type pool struct {
 	reader *Reader       // follows the file, whatever it has; nil if it cannot be read
 	list   *tenants.List // the accepted entries; nil if the file has lacked some since the start
 	fault  string        // why list does not follow the file
+	read   *read         // in progress, or nil
 	paused bool          // a reload is about to replace list
 
 	lastMove    int       // of list, when requests last got a core.TenantList
 	movingUntil mono.Time // see movingFor
 	loggedLine  int       // the last ignored line that was logged
+	namedSum    uint32    // of the changes of tenants that Prepare has last named
 	aheadSince  map[core.MemberID]time.Time
 	asking      map[core.MemberID]bool // the peers whose new entries are being fetched for the first time
 }
@@ -112,68 +108,19 @@ func (k *Keeper) Run(ctx context.Context) error {
 	var beside sync.WaitGroup
 	defer beside.Wait()
 	beside.Go(func() { k.followPeers(ctx) })
+	beside.Go(func() { k.keepSaving(ctx) })
 	for {
 		var later <-chan time.Time
-		if k.Poll() {
+		if len(k.beginReads()) > 0 {
 			later = time.After(pollEvery)
 		}
 		select {
 		case <-ctx.Done():
+			await(k.reads(), stallAfter)
 			return nil
 		case <-k.wake:
 		case <-later:
 		}
-	}
-}
-
-// Replaced leaves the file of records to the process that has replaced this one.
-func (k *Keeper) Replaced() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.mayWrite = false
-}
-
-// Poll applies the new lines of all files. It reports whether there is any file.
-func (k *Keeper) Poll() (hasFiles bool) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	for _, p := range slices.Collect(maps.Values(k.pools)) { // poll may unlock
-		if p.settings.Path != "" {
-			hasFiles = true
-			k.poll(p)
-		}
-	}
-	return hasFiles
-}
-
-func (k *Keeper) poll(p *pool) {
-	now := mono.Now()
-	changed := true
-	err := ErrRewritten
-	if p.reader != nil {
-		changed, err = p.reader.Update(now)
-	}
-	if errors.Is(err, ErrRewritten) {
-		obsolete := p.reader
-		k.mu.Unlock() // this may take a second
-		reader, readErr := Read(p.settings, now)
-		k.mu.Lock()
-		if p.reader != obsolete { // another poll was faster
-			return
-		}
-		p.reader = reader
-		changed = true
-		err = readErr
-	}
-	if k.pools[p.id] != p {
-		return
-	}
-	fault := p.fault
-	k.accept(p, err)
-	hasSettled := p.movingUntil != 0 && now >= p.movingUntil
-	if (changed && err == nil) || p.fault != fault || hasSettled {
-		k.apply(p, now)
-		k.share()
 	}
 }
 

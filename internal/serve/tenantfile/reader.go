@@ -8,11 +8,15 @@ import (
 	"io"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"slices"
+	"sync"
+	"syscall"
 	"time"
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
+	"roost/internal/machine/atomicfile"
 	"roost/internal/plan/tenants"
 )
 
@@ -62,29 +66,36 @@ func (s Settings) Equal(o Settings) bool {
 	return s.Path == o.Path && s.Decode == o.Decode && s.Lower == o.Lower && s.Rules.Equal(o.Rules)
 }
 
-// Reader follows one file.
+// Reader follows one file. One goroutine at a time may call Update.
 type Reader struct {
+	// Others may read these fields while they hold the lock that Update gets.
 	parser
-	seen     fs.FileInfo // at the last read
-	offset   int64       // the length of the complete lines
-	sum      uint32      // their checksum
-	tail     []byte      // their last bytes
-	verifyAt mono.Time   // 0 if there was no append since all bytes were compared
+	offset int64  // the length of the complete lines
+	target string // the file's path without symbolic links
 	// unfinishedAt is when the file was found to end in a line without a line break. It is 0 if it does not.
 	unfinishedAt mono.Time
+
+	seen     fs.FileInfo // at the last read
+	sum      uint32      // the checksum of the complete lines
+	tail     []byte      // their last bytes
+	verifyAt mono.Time   // 0 if there was no append since all bytes were compared
 }
+
+// unshared returns a lock for the Update of a Reader that no other goroutine reads.
+func unshared() sync.Locker { return new(sync.Mutex) }
 
 // Read reads a whole file. Without a path, the list is empty.
 func Read(s Settings, now mono.Time) (*Reader, error) {
 	r := &Reader{parser: parser{List: tenants.NewList(s.Rules), settings: s}}
-	if _, err := r.Update(now); err != nil {
+	if _, err := r.Update(now, unshared()); err != nil {
 		return nil, err
 	}
 	return r, nil
 }
 
 // Update reads the new lines, and reports whether the file has changed. After ErrRewritten, r is of no further use.
-func (r *Reader) Update(now mono.Time) (changed bool, err error) {
+// It holds lock while it applies lines, but never while it waits for the file, which may be on a share that has stalled.
+func (r *Reader) Update(now mono.Time, lock sync.Locker) (changed bool, err error) {
 	if r.settings.Path == "" {
 		return false, nil
 	}
@@ -118,13 +129,40 @@ func (r *Reader) Update(now mono.Time) (changed bool, err error) {
 		err = r.verifyAll(f)
 		r.verifyAt = 0
 	}
+	if err == nil && !isSameFile {
+		err = r.noteNewFile(lock)
+	}
 	if err == nil {
-		err = r.readNew(io.NewSectionReader(f, r.offset, max(0, info.Size()-r.offset)), now)
+		err = flushed(f.Sync())
+	}
+	if err == nil {
+		err = r.readNew(io.NewSectionReader(f, r.offset, max(0, info.Size()-r.offset)), now, lock)
 	}
 	if err == nil {
 		r.seen = info
 	}
 	return true, err
+}
+
+// flushed returns the error of a flush, unless the file system has nothing to flush. A line is flushed before it applies. Otherwise
+// a power cut could take it back after clients have written to its node.
+func flushed(err error) error {
+	if errors.Is(err, syscall.EROFS) || atomicfile.IsRefusal(err) {
+		return nil
+	}
+	return err
+}
+
+// noteNewFile flushes the rename that may have put the file in place.
+func (r *Reader) noteNewFile(lock sync.Locker) error {
+	target, err := filepath.EvalSymlinks(r.settings.Path)
+	if err != nil {
+		return err
+	}
+	lock.Lock()
+	r.target = target
+	lock.Unlock()
+	return flushed(atomicfile.SyncDir(filepath.Dir(target)))
 }
 
 // reserve makes room for all lines at once, which leaves no garbage.
@@ -136,8 +174,9 @@ func (r *Reader) reserve(f *os.File) error {
 		lines += bytes.Count(chunk[:n], []byte("\n"))
 		size += n
 		if err == io.EOF || size > maxSize {
-			const shortestLine = len("t,n\n")
-			r.List.Log.Reserve(min(lines, size/shortestLine, tenants.MaxEntries), max(0, size-lines*(shortestLine-1)))
+			const shortestLine, longName = len("t,n\n"), 128
+			entries := min(lines, size/shortestLine, tenants.MaxEntries)
+			r.List.Log.Reserve(entries, min(entries*longName, max(0, size-lines*(shortestLine-1))))
 			return nil
 		}
 		if err != nil {
@@ -167,33 +206,40 @@ func (r *Reader) verifyAll(f *os.File) error {
 	return err
 }
 
-func (r *Reader) readNew(rest *io.SectionReader, now mono.Time) error {
-	text := make([]byte, 0, min(rest.Size()+1, chunkSize))
+func (r *Reader) readNew(rest *io.SectionReader, now mono.Time, lock sync.Locker) error {
+	text := make([]byte, 0, min(rest.Size()+1, chunkSize)) // consume leaves at most maxLine bytes, so there is always room
 	for {
-		if len(text) == cap(text) { // one line fills it
-			text = slices.Grow(text, len(text))
-		}
 		n, err := io.ReadFull(rest, text[len(text):cap(text)])
-		text = text[:len(text)+n]
-		if done := text[:r.consume(text, r.offset == 0, now)]; len(done) > 0 {
-			r.offset += int64(len(done))
-			r.sum = crc32.Update(r.sum, crc32.IEEETable, done)
-			r.tail = append(r.tail[:0], done[max(0, len(done)-tailSize):]...)
-			r.unfinishedAt = 0
-			text = text[:copy(text, text[len(done):])]
-		}
-		switch {
-		case err == nil:
-			continue
-		case err != io.EOF && err != io.ErrUnexpectedEOF:
+		isEnd := err == io.EOF || err == io.ErrUnexpectedEOF
+		if err != nil && !isEnd {
 			return err
-		case r.isBlank(text):
-			r.unfinishedAt = 0
-		case r.unfinishedAt == 0:
-			r.unfinishedAt = max(1, now)
 		}
-		return nil
+		lock.Lock()
+		text = r.take(text[:len(text)+n], isEnd, now)
+		lock.Unlock()
+		if isEnd {
+			return nil
+		}
 	}
+}
+
+// take applies the complete lines of text, and moves the rest to its start.
+func (r *Reader) take(text []byte, isEnd bool, now mono.Time) (rest []byte) {
+	if done := text[:r.consume(text, r.offset == 0, now)]; len(done) > 0 {
+		r.offset += int64(len(done))
+		r.sum = crc32.Update(r.sum, crc32.IEEETable, done)
+		r.tail = append(r.tail[:0], done[max(0, len(done)-tailSize):]...)
+		r.unfinishedAt = 0
+		text = text[:copy(text, text[len(done):])]
+	}
+	switch {
+	case !isEnd:
+	case r.isBlank(text):
+		r.unfinishedAt = 0
+	case r.unfinishedAt == 0:
+		r.unfinishedAt = max(1, now)
+	}
+	return text
 }
 
 // Unfinished returns the last line if it has no line break yet.

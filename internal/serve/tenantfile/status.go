@@ -42,19 +42,17 @@ func (k *Keeper) Describe(s *core.Status) {
 
 func (k *Keeper) describe(p *pool) *core.TenantsStatus {
 	now, offset := mono.Read()
-	s := &core.TenantsStatus{File: p.settings.Path, ByNode: map[core.NodeID]int{}, MoveWait: p.moveWait, Fault: p.fault, Refused: p.list == nil}
+	s := &core.TenantsStatus{File: p.settings.Path, ByNode: map[core.NodeID]int{}, MoveWait: p.moveWait, Fault: p.whyNoNewLines(), Refused: p.list == nil}
+	s.IsStalled = p.fault == "" && p.read.isStalled()
 	if p.list == nil {
 		return s
 	}
 	s.Entries = p.list.Log.Len()
 	s.Held = len(p.list.Held)
-	for _, n := range p.list.Log.Nodes() {
-		if id := core.NodeID(n.Name); n.Tenants > 0 && id != core.HeldNode {
-			s.ByNode[id] = n.Tenants
-		}
-	}
-	for name, since := range p.list.Held {
-		s.HeldTenants = append(s.HeldTenants, core.HeldTenant{Name: name, Since: offset.UTC(since)})
+	own := k.own(p)
+	s.ByNode = own.CountByNode()
+	for name, hold := range p.list.Held {
+		s.HeldTenants = append(s.HeldTenants, core.HeldTenant{Name: name, Node: own.PlaceOf(name).Node, Hold: hold.Name, Since: offset.UTC(hold.Since)})
 	}
 	slices.SortFunc(s.HeldTenants, func(a, b core.HeldTenant) int { return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Name, b.Name)) })
 	s.HeldTenants = firstFew(s.HeldTenants)
@@ -63,10 +61,9 @@ func (k *Keeper) describe(p *pool) *core.TenantsStatus {
 			s.Overdue = append(s.Overdue, t)
 		}
 	}
-	if p.fault == "" {
+	if p.fault == "" && p.reader != nil {
 		s.Ignored = p.ignoredLines(now)
 	}
-	own := k.own(p)
 	for _, member := range slices.Sorted(maps.Keys(p.Peers)) {
 		peer := p.Peers[member]
 		blocked := peer.Blocked(own)

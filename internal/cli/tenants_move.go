@@ -1,0 +1,390 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"os/signal"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"roost/internal/admin/api"
+	"roost/internal/admin/client"
+	"roost/internal/admin/problems"
+	"roost/internal/core"
+	"roost/internal/format/human"
+	"roost/internal/plan/tenants"
+	"roost/internal/serve/tenantfile"
+)
+
+// This file carries out the steps that a tenants.Move decides.
+
+const (
+	// askDuringMoveEvery is short, because the tenant's requests wait meanwhile.
+	askDuringMoveEvery = 20 * time.Millisecond
+	// reportWaitAfter is how long a step may take before the command prints what it waits for.
+	reportWaitAfter = 2 * time.Second
+	// appendAgainAfter is the pause before the last line of a move is appended again, after that has failed.
+	appendAgainAfter = time.Second
+)
+
+// tenantMover holds what the moves of one command share.
+type tenantMover struct {
+	addLine string
+	limit   time.Duration
+	script  []string // nil for a removal
+
+	client   *client.Client
+	pools    []core.PoolStatus // those that read the file
+	isRemote bool              // the balancer's file may be on another machine
+	progress io.Writer         // also gets the output of the script
+}
+
+func (m *tenantMover) register(cmd *cobra.Command) {
+	cmd.Flags().StringVar(&m.addLine, "add-line", "", "shell command that appends its standard input to the file of every balancer; needed with several")
+	cmd.Flags().DurationVar(&m.limit, "for", 20*time.Second, "how long to wait for the balancers at each step, and for open requests to end")
+}
+
+// movedTenant is the result of a move or a removal.
+type movedTenant struct {
+	Tenant       string      `json:"tenant"`
+	From         core.NodeID `json:"from,omitempty"` // "" if nothing had to be done
+	To           core.NodeID `json:"to"`
+	PauseSeconds float64     `json:"pause_seconds"`
+}
+
+func (t *movedTenant) String() string {
+	pause := time.Duration(t.PauseSeconds * float64(time.Second)).Round(10 * time.Millisecond)
+	switch {
+	case t.To == core.RemovedNode && t.From == "":
+		return fmt.Sprintf("%q is not listed, or was removed earlier", t.Tenant)
+	case t.To == core.RemovedNode:
+		return fmt.Sprintf("%q is removed; its data on %s may be deleted", t.Tenant, t.From)
+	case t.From == "":
+		return fmt.Sprintf("%q is on %s already", t.Tenant, t.To)
+	}
+	return fmt.Sprintf("%q has moved from %s to %s; its requests waited for %v", t.Tenant, t.From, t.To, pause)
+}
+
+// run moves tenants to a node, or removes them, and stops at the first failure.
+func (m *tenantMover) run(cmd *cobra.Command, o *online, c *client.Client, pools []core.PoolStatus, names []string, to core.NodeID) error {
+	// A lost terminal or a closed pipe must not leave a tenant held either.
+	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP, syscall.SIGPIPE)
+	defer stop()
+	m.client = c
+	m.pools = pools
+	m.isRemote = c.IsOverTCP()
+	m.progress = cmd.ErrOrStderr()
+	if err := m.checkTarget(to); err != nil {
+		return err
+	}
+	results := []*movedTenant{}
+	var err error
+	for i, name := range names {
+		move := &tenantMove{tenantMover: m, Move: tenants.Move{To: to}, name: name}
+		if len(names) > 1 {
+			move.prefix = fmt.Sprintf("[%d/%d] ", i+1, len(names))
+		}
+		if err = move.run(ctx); err != nil {
+			break
+		}
+		results = append(results, &move.result)
+		if o.output != "json" {
+			fmt.Fprintln(cmd.OutOrStdout(), move.prefix+clean(move.result.String()))
+		}
+	}
+	if o.output == "json" {
+		return errors.Join(err, asJSON(cmd.OutOrStdout(), results))
+	}
+	if len(names) == 0 {
+		fmt.Fprintln(cmd.OutOrStdout(), "the list has no tenant")
+	}
+	return err
+}
+
+// checkTarget finds the mistakes that need no hold to show.
+func (m *tenantMover) checkTarget(to core.NodeID) error {
+	if m.script == nil {
+		return nil
+	}
+	if _, err := exec.LookPath(m.script[0]); err != nil {
+		return usage("cannot run the script: %w", err)
+	}
+	for i := range m.pools {
+		p := &m.pools[i]
+		n := findNode(p, to)
+		if n == nil {
+			return fmt.Errorf("pool %s has no node %q", p.ID, to)
+		}
+		switch state := problems.State(n); state {
+		case api.StateUnhealthy, api.StateDraining, api.StateDown, api.StateNotReady:
+			return fmt.Errorf("node %s of pool %s is %s, so it would refuse the tenant", to, p.ID, state)
+		}
+	}
+	return nil
+}
+
+// tenantMove is the move or the removal of one tenant.
+type tenantMove struct {
+	*tenantMover
+	tenants.Move
+	name, prefix string
+	result       movedTenant
+
+	journal *moveJournal
+	last    *api.TenantHold // the last answer of the balancer
+	askErr  error           // why the last question had none
+
+	stepAt, appendedAt, heldAt time.Time
+	appendErr                  error // of the last line
+	cause                      error // why the move is called off
+	reported                   string
+}
+
+func (t *tenantMove) printf(format string, args ...any) {
+	fmt.Fprintln(t.progress, t.prefix+clean(fmt.Sprintf("%q: ", t.result.Tenant)+fmt.Sprintf(format, args...)))
+}
+
+// run returns nil once the tenant is in its new state on all balancers. A signal ends ctx.
+func (t *tenantMove) run(ctx context.Context) (err error) {
+	if t.last, err = t.client.Hold(ctx, t.pools[0].ID, t.name); err != nil {
+		return err
+	}
+	t.result = movedTenant{Tenant: t.last.Tenant, To: t.To}
+	if err := t.checkAddLine(); err != nil {
+		return err
+	}
+	t.journal, err = openMoveJournal(ctx, t.last.Tenant, func() { t.printf("waiting for another run of this command, or for its script") })
+	if err != nil {
+		return err
+	}
+	defer func() { t.journal.close(t.Journal, err == nil) }()
+	t.Journal = t.journal.last
+	t.stepAt = time.Now()
+	for isOver := false; !isOver; {
+		isOver, err = t.step(ctx)
+	}
+	return err
+}
+
+func (t *tenantMove) checkAddLine() error {
+	switch {
+	case t.addLine != "":
+		return nil
+	case t.last.Balancers > 1:
+		return usage("the cluster has %d balancers, so give --add-line a command that appends its input to the file of each", t.last.Balancers)
+	case t.isRemote:
+		return usage("the balancer's file may be on another machine, so run this command there, or give --add-line a command that appends its input to that file")
+	}
+	return nil
+}
+
+// step asks the balancers, and takes one step.
+func (t *tenantMove) step(ctx context.Context) (isOver bool, err error) {
+	if ctx.Err() != nil {
+		t.giveUp(errors.New("the command was interrupted"))
+	}
+	answer, err := t.client.Hold(context.WithoutCancel(ctx), t.pools[0].ID, t.name)
+	t.askErr = err
+	if err != nil {
+		return t.wait()
+	}
+	t.last = answer
+	view := tenants.View{Place: tenants.Place{Node: answer.Node, IsHeld: answer.HasHold, Hold: answer.Hold}, IsAgreed: len(answer.Doubts) == 0, IsQuiet: answer.Held}
+	switch t.Next(view, "hold-"+strings.ToLower(rand.Text()[:12])) {
+	case tenants.Append:
+		return t.appendLine()
+	case tenants.Copy:
+		t.copy(ctx)
+	case tenants.Done:
+		if !t.heldAt.IsZero() {
+			t.result.PauseSeconds = time.Since(t.heldAt).Seconds()
+		}
+		return true, nil
+	case tenants.CalledOff:
+		cause := cmp.Or(t.cause, errors.New("another line has ended its hold; the script may have left the old copy locked, so run this command again"))
+		return true, fmt.Errorf("%q stays on %s, because %w", answer.Tenant, cmp.Or(answer.Node, "no node"), cause)
+	case tenants.HeldByOther:
+		return true, fmt.Errorf("%q has another hold; if no move is running, end that with the line %s", answer.Tenant,
+			tenantfile.AppendLine(nil, answer.Column, answer.Node, answer.Hold))
+	case tenants.Unknown:
+		return true, fmt.Errorf("%q is not listed; check its spelling, or sign it up with a line", answer.Tenant)
+	case tenants.Wait:
+		return t.wait()
+	}
+	return false, nil
+}
+
+func (t *tenantMove) giveUp(cause error) {
+	if t.cause == nil {
+		t.cause = cause
+		t.stepAt = time.Now()
+		t.GiveUp()
+	}
+}
+
+func (t *tenantMove) line() []byte {
+	return tenantfile.AppendLine(nil, t.last.Column, t.Node(), t.Hold)
+}
+
+// appendLine stores the journal, and appends the line for it.
+func (t *tenantMove) appendLine() (isOver bool, err error) {
+	if err := t.journal.store(t.Journal); err != nil {
+		return true, err
+	}
+	if t.End == "" {
+		t.heldAt = time.Now()
+		t.printf("holding it")
+	}
+	t.sendLine()
+	t.stepAt = time.Now()
+	if t.appendErr != nil && t.End == "" {
+		t.giveUp(t.appendErr)
+	}
+	return false, nil
+}
+
+func (t *tenantMove) sendLine() {
+	line := append(t.line(), '\n')
+	if t.addLine == "" {
+		t.appendErr = tenantfile.Append(tenantsFileOf(&t.pools[0]), line)
+	} else {
+		cmd := t.command("sh", "-c", t.addLine)
+		cmd.Stdin = strings.NewReader(string(line))
+		t.appendErr = cmd.Run()
+	}
+	t.appendedAt = time.Now()
+	if t.appendErr != nil {
+		t.appendErr = fmt.Errorf("appending the line %s has failed: %w", t.line(), t.appendErr)
+	}
+}
+
+// command returns a program that inherits the journal's lock, so that a later run waits for it. It has a session of its own,
+// so that it neither stops at a prompt nor gets a signal from the terminal in the middle of its work.
+func (t *tenantMove) command(name string, args ...string) *exec.Cmd {
+	cmd := exec.Command(name, args...)
+	cmd.Stdout = t.progress
+	cmd.Stderr = t.progress
+	cmd.ExtraFiles = []*os.File{t.journal.file}
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true}
+	return cmd
+}
+
+// wait pauses before the next question. After the limit, it calls the move off, or ends the command if that is impossible.
+func (t *tenantMove) wait() (isOver bool, err error) {
+	waited := time.Since(t.stepAt)
+	awaited := t.awaited()
+	isHolding := t.Hold != "" && t.End == ""
+	switch {
+	case waited >= t.limit && isHolding && t.cause == nil:
+		t.giveUp(errors.New(awaited))
+		return false, nil
+	case waited >= t.limit, t.cause != nil && t.Hold == "":
+		return true, t.timeoutError(awaited)
+	case t.appendErr != nil && t.End != "" && time.Since(t.appendedAt) >= appendAgainAfter:
+		t.sendLine()
+	case waited >= reportWaitAfter && awaited != t.reported:
+		t.reported = awaited
+		t.printf("waiting, because %s", awaited)
+	}
+	time.Sleep(min(askDuringMoveEvery+waited/10, askForHoldEvery))
+	return false, nil
+}
+
+// awaited returns why the move cannot go on.
+func (t *tenantMove) awaited() string {
+	switch {
+	case t.askErr != nil:
+		return t.askErr.Error()
+	case t.appendErr != nil:
+		return t.appendErr.Error()
+	case t.Hold != "" && (t.last.Hold == t.Hold) == (t.End != ""):
+		return fmt.Sprintf("this balancer has not accepted the line %s", t.line())
+	case len(t.last.Doubts) > 0:
+		return strings.Join(t.last.Doubts, "; ")
+	}
+	return strings.Join(t.last.Obstacles, "; ")
+}
+
+func (t *tenantMove) timeoutError(awaited string) error {
+	tenant := t.result.Tenant
+	switch {
+	case t.Hold == "":
+		return fmt.Errorf("%q was not held, because %s", tenant, clean(awaited))
+	case t.End == t.To:
+		return fmt.Errorf("the last line for %q may not have reached all balancers: %s; run this command again to finish", tenant, clean(awaited))
+	case t.End != "" && t.askErr == nil && t.last.Hold != t.Hold:
+		return fmt.Errorf("%q stays on %s, because %w; not all balancers have confirmed that", tenant, t.End, cmp.Or(t.cause, errors.New(clean(awaited))))
+	}
+	return fmt.Errorf("%q has not moved, and may be held: %s; run this command again", tenant, clean(awaited))
+}
+
+// copy runs the script, and decides the end of the hold.
+func (t *tenantMove) copy(ctx context.Context) {
+	from := t.last.Node
+	if t.script != nil {
+		t.printf("held by %s after %v; copying it from %s to %s", human.Count(t.last.Balancers, "balancer"),
+			time.Since(cmp.Or(t.heldAt, t.stepAt)).Round(10*time.Millisecond), from, t.To)
+		if err := t.runScript(ctx); err != nil {
+			t.giveUp(err)
+			return
+		}
+	}
+	t.result.From = from
+	t.Copied()
+	t.stepAt = time.Now()
+}
+
+// watchHoldEvery is how often the command checks that its hold still applies while the script runs.
+const watchHoldEvery = 500 * time.Millisecond
+
+// runScript returns nil if the script succeeds. It stops the script at a signal, or if a line ends the hold.
+func (t *tenantMove) runScript(ctx context.Context) error {
+	cmd := t.command(t.script[0], t.script[1:]...)
+	cmd.Env = append(os.Environ(), "ROOST_TENANT="+t.last.Tenant, "ROOST_HOLD="+t.Hold, "ROOST_FROM="+string(t.last.Node), "ROOST_TO="+string(t.To),
+		"ROOST_FROM_ADDRESS="+t.addressOf(t.last.Node), "ROOST_TO_ADDRESS="+t.addressOf(t.To))
+	if err := cmd.Start(); err != nil {
+		return fmt.Errorf("the script cannot be started: %w", err)
+	}
+	terminate := func() { syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM) }
+	ended := make(chan error, 1)
+	go func() { ended <- cmd.Wait() }()
+	var cause error
+	for watch := time.Tick(watchHoldEvery); cause == nil; {
+		select {
+		case err := <-ended:
+			if err != nil {
+				terminate() // the programs that it has left running
+				return fmt.Errorf("the script has failed: %w", err)
+			}
+			return nil
+		case <-ctx.Done():
+			cause = errors.New("the command was interrupted")
+		case <-watch:
+			if now, err := t.client.Hold(ctx, t.pools[0].ID, t.name); err == nil && now.Hold != t.Hold && now.Node != "" {
+				cause = errors.New("another line has ended its hold")
+			}
+		}
+	}
+	t.printf("stopping the script, because %v", cause)
+	terminate()
+	if err := <-ended; err == nil { // it has finished, and has not undone its lock
+		return nil
+	}
+	return cause
+}
+
+func (t *tenantMove) addressOf(id core.NodeID) string {
+	if n := findNode(&t.pools[0], id); n != nil {
+		return n.Address
+	}
+	return ""
+}
