@@ -73,6 +73,13 @@ func (f *fake) hold(_ context.Context, _ core.PoolID, tenant string) (api.Tenant
 	return api.TenantHold{Tenant: tenant, Balancers: 2, Obstacles: []string{"lb2 does not hold it"}}, f.refuse
 }
 
+func (f *fake) tenants(core.PoolID, core.NodeID) (func(io.Writer) error, error) {
+	return func(w io.Writer) error {
+		_, err := io.WriteString(w, "acme,n2\n")
+		return err
+	}, f.refuse
+}
+
 func (f *fake) firstHomes(_ core.PoolID, keys []string) (api.FirstHomes, error) {
 	return api.FirstHomes{Nodes: slices.Repeat([]core.NodeID{"n2"}, len(keys))}, f.refuse
 }
@@ -105,7 +112,7 @@ func (f *fake) options() Options {
 		},
 		Token: func() Token { return Token{sha256.Sum256([]byte(secret)), true} },
 		Log:   slog.New(f.events), Metrics: NewMetrics(s), Events: f.events,
-		Status: state, Node: parse, Change: f.change, Key: f.key, FirstHomes: f.firstHomes, Hold: f.hold, Table: f.table,
+		Status: state, Node: parse, Change: f.change, Key: f.key, FirstHomes: f.firstHomes, Hold: f.hold, Tenants: f.tenants, Table: f.table,
 		Config: func() api.Config {
 			return api.Config{Digest: "0123456789ab", Files: []string{"/etc/roost.yaml"}, YAML: "cluster: demo\n", Reload: state().Reload}
 		},

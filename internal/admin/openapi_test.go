@@ -51,6 +51,7 @@ var good = map[string]struct{ target, body string }{
 	"POST /api/v1/pools/{pool}/nodes/{node}/drain":   {"/api/v1/pools/fn/nodes/n2/drain", `{"deadline":"10m","force":true}`},
 	"POST /api/v1/pools/{pool}/nodes/{node}/down":    {"/api/v1/pools/fn/nodes/n2/down", ``},
 	"POST /api/v1/pools/{pool}/nodes/{node}/undrain": {"/api/v1/pools/fn/nodes/n2/undrain", ""},
+	"GET /api/v1/pools/{pool}/tenants":               {"/api/v1/pools/fn/tenants?shard=n2", ""},
 	"GET /api/v1/pools/{pool}/keys/hold":             {"/api/v1/pools/fn/keys/hold?key=acme", ""},
 	"POST /api/v1/pools/{pool}/keys/homes":           {"/api/v1/pools/fn/keys/homes", `{"keys":["a/b","c"]}`},
 	"GET /api/v1/pools/{pool}/keys/where":            {"/api/v1/pools/fn/keys/where?key=a%2Fb", ""},

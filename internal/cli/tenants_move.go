@@ -58,7 +58,7 @@ type movedTenant struct {
 	Tenant       string      `json:"tenant"`
 	From         core.NodeID `json:"from,omitempty"` // "" if nothing had to be done
 	To           core.NodeID `json:"to"`
-	PauseSeconds float64     `json:"pause_seconds"`
+	PauseSeconds float64     `json:"pause_seconds,omitempty"` // 0 if an earlier run has held the tenant
 }
 
 func (t *movedTenant) String() string {
@@ -70,14 +70,16 @@ func (t *movedTenant) String() string {
 		return fmt.Sprintf("%q is removed; its data on %s may be deleted", t.Tenant, t.From)
 	case t.From == "":
 		return fmt.Sprintf("%q is on %s already", t.Tenant, t.To)
+	case t.PauseSeconds == 0:
+		return fmt.Sprintf("%q has moved from %s to %s; it was held since an earlier run", t.Tenant, t.From, t.To)
 	}
-	return fmt.Sprintf("%q has moved from %s to %s; its requests waited for %v", t.Tenant, t.From, t.To, pause)
+	return fmt.Sprintf("%q has moved from %s to %s, with a pause of %v", t.Tenant, t.From, t.To, pause)
 }
 
 // run moves tenants to a node, or removes them, and stops at the first failure.
 func (m *tenantMover) run(cmd *cobra.Command, o *online, c *client.Client, pools []core.PoolStatus, names []string, to core.NodeID) error {
-	// A lost terminal or a closed pipe must not leave a tenant held either.
-	ctx, stop := signal.NotifyContext(cmd.Context(), syscall.SIGHUP, syscall.SIGPIPE)
+	// Neither a lost terminal, a closed pipe nor a second signal may leave a tenant held. timeout(1) always sends two.
+	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP, syscall.SIGPIPE)
 	defer stop()
 	m.client = c
 	m.pools = pools
@@ -240,7 +242,7 @@ func (t *tenantMove) appendLine() (isOver bool, err error) {
 	if err := t.journal.store(t.Journal); err != nil {
 		return true, err
 	}
-	if t.End == "" {
+	if isNew := t.End == "" && t.last.Hold != t.Hold; isNew {
 		t.heldAt = time.Now()
 		t.printf("holding it")
 	}

@@ -116,7 +116,7 @@ func (m *Move) whileHolding(v View) Step {
 		m.hasBegun = true
 		return Copy
 	}
-	return m.appendOnce()
+	return m.appendOnce() // after a crash, only some balancers may have the line
 }
 
 func (m *Move) afterHold(v View, newHold string) Step {

@@ -2,6 +2,7 @@ package tenants
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -22,7 +23,8 @@ func listOf(lines string) Own {
 func addTo(l *List, lines string) {
 	for line := range strings.FieldsSeq(lines) {
 		tenant, node, _ := strings.Cut(line, ",")
-		l.Add([]byte(tenant), core.NodeID(node), 0)
+		node, hold, _ := strings.Cut(node, ",")
+		l.Add(Line{[]byte(tenant), core.NodeID(node), hold}, 0)
 	}
 }
 
@@ -129,9 +131,10 @@ func TestClaimsAreLimited(t *testing.T) {
 }
 
 func TestChangesTo(t *testing.T) {
-	count, first := listOf("w,a x,a y,a z,a x,held x,b").ChangesTo(listOf("w,a x,a z,c").List, 2)
-	if got := fmt.Sprint(count, first); got != "3 [{y a } {z a c}]" {
-		t.Errorf("ChangesTo = %s, want 3 changes, and the first two", got)
+	before := listOf("v,a w,a x,a y,a z,a x,held x,b u,a u,held u,removed t,a t,held")
+	after := listOf("v,a v,held w,a x,a z,c t,b t,held")
+	if got, want := fmt.Sprint(slices.Collect(before.ChangesTo(after.List))), "[{y a } {z a c} {x b a} {t a b}]"; got != want {
+		t.Errorf("ChangesTo = %s, want %s", got, want)
 	}
 }
 

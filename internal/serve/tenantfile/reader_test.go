@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -100,7 +101,14 @@ func TestLinesThatDoNotCount(t *testing.T) {
 			"[3: the line is not UTF-8] [4: there is a NUL byte, as in binary data or in UTF-16 without a byte order mark]"},
 		{text: "node,tenant\n", want: "[1: the header puts the node before the tenant]"},
 		{text: "acme,a\nglobex,b", want: "acme=a [2: the line has no line break]"},
-		{text: strings.Repeat("x", 2*chunkSize) + ",a\nacme,a\n", want: fmt.Sprintf("acme=a [1: a value has more than %d bytes]", core.MaxKey)},
+		{text: strings.Repeat("x", 2*core.MaxKey) + ",a\nacme,a\n", want: fmt.Sprintf("acme=a [1: a value has more than %d bytes]", core.MaxKey)},
+		{text: strings.Repeat(" ", maxLine) + "globex,a\nacme,a\n", want: "acme=a [1: the line is longer than 64 KiB]"},
+		{text: strings.Repeat(" ", 2*chunkSize) + "globex,a\nacme,a\n", want: "acme=a [1: the line is longer than 64 KiB]"},
+		{text: utf16(unicode.BigEndian, strings.Repeat(" ", chunkSize)+"globex,a\nacme,a\n"), want: "acme=a [1: the line is longer than 64 KiB]"},
+		{text: "acme,a\n" + strings.Repeat(" ", 2*chunkSize), want: "acme=a [2: the line has no line break]"},
+		{text: "acme,a\nacme;held;hold-1\nacme b hold-1\n", want: "acme=a acme=held acme=b"},
+		{text: "acme,a\nacme,held,for the move\n", want: "acme=a [2: the line has more than two columns]"},
+		{text: "acme,a\nacme,held\nacme,Removed\nacme,b\n", want: "acme=a acme=held acme=removed acme=b"},
 		{text: "acme,a\nglobex,held\nglobex,c\n", change: hashed, want: `globex=held globex=c [1: "acme" may have data on its shard, and is not held]`},
 		{text: "acme,b\n", change: pinned, want: `[1: "acme" is on node a, and is not held]`},
 		{text: "acme,held\nacme,b\n", change: pinned, want: "acme=held acme=b"},
@@ -130,9 +138,9 @@ func TestRewrittenFilesAreNoticed(t *testing.T) {
 		if err := os.WriteFile(s.Path, []byte(after), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		_, err := r.Update(2)
+		_, err := r.Update(2, unshared())
 		if err == nil {
-			_, err = r.Update(mono.Time(2).Add(verifyAfter))
+			_, err = r.Update(mono.Time(2).Add(verifyAfter), unshared())
 		}
 		if !errors.Is(err, ErrRewritten) {
 			t.Errorf("%s: the error is %v, want ErrRewritten", name, err)
@@ -146,18 +154,71 @@ func TestLongerCopyContinuesTheFile(t *testing.T) {
 	if err := os.Rename(unhashed(t, "acme,a\nglobex,b\n").Path, s.Path); err != nil {
 		t.Fatal(err)
 	}
-	if changed, err := r.Update(2); !changed || err != nil || summary(r) != "acme=a globex=b" {
+	if changed, err := r.Update(2, unshared()); !changed || err != nil || summary(r) != "acme=a globex=b" {
 		t.Errorf("Update = %v, %v with %s; want both tenants", changed, err, summary(r))
 	}
 }
 
 func TestPrintedLinesAreReadBack(t *testing.T) {
-	for _, key := range []string{"acme", "a b", `"a", b`, "#1", "a;b", "'a'", "100%41"} {
+	for _, key := range []string{"acme", "a b", `"a", b`, "#1", "a;b", "'a'", "100%41", " a", "a\nb,c"} {
 		s := unhashed(t, "")
 		s.Decode = true
 		appendTo(t, s, s.Line(key, "10.0.0.1:80")+"\n")
 		if got := summary(mustRead(t, s)); got != key+"=10.0.0.1:80" {
 			t.Errorf("the line of %q gives %s", key, got)
+		}
+	}
+}
+
+func TestOverlongLineIsNotKeptInMemory(t *testing.T) {
+	const size = 64 << 20
+	s := unhashed(t, "acme,a\n")
+	if err := os.Truncate(s.Path, size); err != nil {
+		t.Fatal(err)
+	}
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	r := mustRead(t, s)
+	appendTo(t, s, "\nglobex,b\n")
+	_, err := r.Update(2, unshared())
+	runtime.ReadMemStats(&after)
+	if got, want := summary(r), "acme=a globex=b [2: the line is longer than 64 KiB]"; err != nil || got != want {
+		t.Errorf("the file gives %s, %v; want %s", got, err, want)
+	}
+	if allocated := after.TotalAlloc - before.TotalAlloc; allocated > size/16 {
+		t.Errorf("reading it has allocated %d bytes, want at most %d", allocated, size/16)
+	}
+}
+
+func TestAppendKeepsTheEncodingOfTheFile(t *testing.T) {
+	for _, text := range savedForms {
+		s := unhashed(t, text)
+		if err := Append(s.Path, []byte("Ċaña,held,hold-1\n")); err != nil {
+			t.Fatal(err)
+		}
+		if got, want := summary(mustRead(t, s)), "acme=a Ċaña=b acme=held Ċaña=held"; got != want {
+			t.Errorf("%q with a further line gives %s, want %s", text, got, want)
+		}
+	}
+}
+
+func TestNamesAreReadFromListsAsPeopleSaveThem(t *testing.T) {
+	for _, text := range append([]string{"acme\r\n\r\n# large\r\n\"Ċaña\"", "acme,held,hold-1\nĊaña\n"}, savedForms...) {
+		if names, err := ReadNames([]byte(text)); err != nil || strings.Join(names, " ") != "acme Ċaña" {
+			t.Errorf("ReadNames(%q) = %q, %v; want acme and Ċaña", text, names, err)
+		}
+	}
+	for _, text := range []string{"acme\na,b,c\n", "acme\n\"globex\n", "acme\nglobex initech hooli\n"} {
+		if names, err := ReadNames([]byte(text)); err == nil || !strings.HasPrefix(err.Error(), "line 2: ") {
+			t.Errorf("ReadNames(%q) = %q, %v; want an error in line 2", text, names, err)
+		}
+	}
+}
+
+func TestOnlyKeysThatALineCanNameAreListable(t *testing.T) {
+	for key, want := range map[string]bool{"acme": true, `a "b", c`: true, "#1": true, "a\nb": false, " a": false, "": false} {
+		if got := (Settings{}).canList(key); got != want {
+			t.Errorf("canList(%q) = %v, want %v", key, got, want)
 		}
 	}
 }
@@ -174,7 +235,7 @@ func FuzzAppend(f *testing.F) {
 		s := unhashed(t, text[:cut])
 		r := mustRead(t, s)
 		appendTo(t, s, text[cut:])
-		if _, err := r.Update(2); err != nil {
+		if _, err := r.Update(2, unshared()); err != nil {
 			t.Fatal(err)
 		}
 		if got, want := summary(r), summary(mustRead(t, s)); got != want {
