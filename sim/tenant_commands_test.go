@@ -117,7 +117,7 @@ func (h *moveHistory) answer(t *movingTenant, s *survey, b *listBalancer) {
 
 func (h *moveHistory) takeStep(t *movingTenant, c *moveCommand, view tenants.View) {
 	h.holds++
-	switch step := c.run.Next(view, fmt.Sprint("hold-", h.holds)); step {
+	switch step := c.run.Next(view, fmt.Sprint(h.holds)); step {
 	case tenants.Wait:
 	case tenants.Append:
 		h.appendByCommand(t, c)

@@ -403,7 +403,7 @@ func (h *moveHistory) gossip(b, other *listBalancer) {
 	p := b.latest()
 	theirs := other.latest()
 	peer := p.peer(other.name)
-	if other.remaps > peer.Summary.Remaps { // that withdraws its claims
+	if other.remaps > peer.Summary.Remaps || peer.HasDiffered { // that may withdraw its claims
 		b.knows = p.read
 	}
 	peer.Hear(theirs.list.Summary(other.remaps))
@@ -517,8 +517,8 @@ func (h *moveHistory) closeMisplaced(b *listBalancer) {
 	}
 }
 
-// checkRecovery ends all holds and delivers all lines. Every process that follows the file must then serve every tenant, without
-// any further confirmation.
+// checkRecovery ends all holds and delivers all lines. Every process that follows the file must then serve every tenant. That may
+// need a further confirmation only if a peer was replaced with a shortened file before all its former lines could be fetched.
 func (h *moveHistory) checkRecovery() {
 	for _, t := range h.tenants {
 		if place := h.placeOf(t); place.IsHeld {
@@ -545,11 +545,23 @@ func (h *moveHistory) checkRecovery() {
 					h.gossip(b, other)
 				}
 			}
+			if b.latest().lacksLinesOfAPeer() {
+				h.confirm(b)
+			}
 		}
 		for _, p := range b.processes {
 			h.checkServes(b, p)
 		}
 	}
+}
+
+func (p *listProcess) lacksLinesOfAPeer() bool {
+	for _, peer := range p.peers {
+		if peer.Fetched != peer.Longest.Mark && peer.Longest != peer.Summary {
+			return true
+		}
+	}
+	return false
 }
 
 func (h *moveHistory) checkServes(b *listBalancer, p *listProcess) {
@@ -558,7 +570,7 @@ func (h *moveHistory) checkServes(b *listBalancer, p *listProcess) {
 	}
 	for _, t := range h.tenants {
 		if node := h.nodeOf(p, t.name, true); node != t.data {
-			h.failure = fmt.Sprintf("with the whole file, %s sends %s to %q, want %q", b.name, t.name, node, t.data)
+			h.failure = fmt.Sprintf("with the whole file, %s sends %s to %q, want %q; it knows of its peers: %s", b.name, t.name, node, t.data, b.state)
 		}
 	}
 }

@@ -201,7 +201,7 @@ func (t *tenantMove) step(ctx context.Context) (isOver bool, err error) {
 	}
 	t.last = answer
 	view := tenants.View{Place: tenants.Place{Node: answer.Node, IsHeld: answer.HasHold, Hold: answer.Hold}, IsAgreed: len(answer.Doubts) == 0, IsQuiet: answer.Held}
-	switch t.Next(view, "hold-"+strings.ToLower(rand.Text()[:12])) {
+	switch t.Next(view, strings.ToLower(rand.Text()[:10])) {
 	case tenants.Append:
 		return t.appendLine()
 	case tenants.Copy:
@@ -242,7 +242,7 @@ func (t *tenantMove) appendLine() (isOver bool, err error) {
 	if err := t.journal.store(t.Journal); err != nil {
 		return true, err
 	}
-	if isNew := t.End == "" && t.last.Hold != t.Hold; isNew {
+	if t.End == "" && !t.last.HasHold {
 		t.heldAt = time.Now()
 		t.printf("holding it")
 	}

@@ -1,6 +1,10 @@
 package tenants
 
-import "roost/internal/core"
+import (
+	"strings"
+
+	"roost/internal/core"
+)
 
 // A Move decides the steps of the commands that move or remove a tenant:
 //
@@ -9,14 +13,15 @@ import "roost/internal/core"
 //  3. Append the line that ends the hold: with the new node if the copy has succeeded, and otherwise with the old one.
 //  4. Wait until all balancers have that line.
 //
-// The caller stores the Journal before it appends a line. After a crash, a Move with that Journal appends the same line
-// again, which is harmless because the line names its hold. So the end of a hold is decided only once, and the line
-// means the same on a balancer that got it before the crash and on one that did not.
+// The caller stores the Journal before it appends a line. So the end of a hold is decided only once, and after a crash, a Move
+// with that Journal appends the same line again. It never appends a hold again, because a line may have ended that hold
+// meanwhile, and a balancer that lags could confirm the first for the second. It appends one with a new name instead, and goes
+// on with whichever of its holds applies. Their names are "hold-RUN.ATTEMPT", with the same RUN.
 type Move struct {
 	To core.NodeID // or core.RemovedNode
 	Journal
 
-	appended   Journal // as of the last step Append
+	appended   Journal // as of the last step Append; empty before the first
 	hasBegun   bool    // this Move has waited in step 2, so an End in the Journal is its own
 	isGivingUp bool
 }
@@ -62,25 +67,32 @@ func (m *Move) Copied() { m.End = m.To }
 // GiveUp makes the Move end its hold with the old node, unless the end is decided.
 func (m *Move) GiveUp() { m.isGivingUp = true }
 
-// Next returns the next step. newHold must be a valid name that no hold has had.
-func (m *Move) Next(v View, newHold string) Step {
+// Next returns the next step. unique must be letters or digits that no other call has had.
+func (m *Move) Next(v View, unique string) Step {
 	switch {
 	case m.Hold == "":
-		return m.begin(v, newHold)
+		return m.begin(v, unique)
 	case m.End == "":
-		return m.whileHolding(v)
+		return m.whileHolding(v, unique)
 	case v.IsAgreed && v.Hold != m.Hold:
-		m.Journal = Journal{}
-		return m.afterHold(v, newHold)
+		return m.afterHold(v, unique)
+	case m.appended == m.Journal:
+		return Wait
 	}
-	return m.appendOnce()
+	return m.appendLine()
+}
+
+// holdPrefix returns the start of the names of all holds of the Journal.
+func (j Journal) holdPrefix() string {
+	run, _, _ := strings.Cut(j.Hold, ".")
+	return run + "."
 }
 
 func (m *Move) hasArrived(v View) bool {
 	return v.Node == m.To || (v.Node == "" && m.To == core.RemovedNode)
 }
 
-func (m *Move) begin(v View, newHold string) Step {
+func (m *Move) begin(v View, unique string) Step {
 	switch {
 	case m.isGivingUp:
 		return CalledOff
@@ -93,46 +105,51 @@ func (m *Move) begin(v View, newHold string) Step {
 	case v.Node == "":
 		return Unknown
 	}
-	m.Hold = newHold
-	return m.appendOnce()
+	m.Hold = "hold-" + unique + ".1"
+	return m.appendLine()
 }
 
-func (m *Move) whileHolding(v View) Step {
-	switch isOwn := v.Hold == m.Hold; {
-	case !isOwn && v.IsHeld && v.IsAgreed: // the Journal stays, because the line may still arrive after that hold
-		return HeldByOther
-	case !isOwn && v.Node == "" && v.IsAgreed: // the tenant was removed meanwhile, so the line cannot apply
-		m.Journal = Journal{}
-		return m.begin(v, "")
-	case !isOwn && m.isGivingUp: // only the hold shows which node had the data when it began
-		return Wait
-	case !isOwn:
-		return m.appendOnce()
-	case m.isGivingUp, m.hasArrived(v):
+func (m *Move) whileHolding(v View, unique string) Step {
+	isOwn := strings.HasPrefix(v.Hold, m.holdPrefix())
+	if isOwn {
+		m.Hold = v.Hold
+	}
+	switch {
+	case isOwn && (m.isGivingUp || m.hasArrived(v)):
 		m.hasBegun = true
-		m.End = v.Node
-		return m.appendOnce()
-	case v.IsAgreed && v.IsQuiet:
+		m.End = v.Node // only the hold shows which node had the data when it began
+		return m.appendLine()
+	case isOwn && v.IsAgreed && v.IsQuiet:
 		m.hasBegun = true
 		return Copy
+	case !isOwn && v.IsAgreed && v.IsHeld: // the Journal stays, because its line may still arrive after that hold
+		return HeldByOther
+	case !isOwn && v.IsAgreed && v.Node == "": // the tenant was removed meanwhile
+		m.Journal = Journal{}
+		return m.begin(v, unique)
+	case m.appended != Journal{}, m.isGivingUp, isOwn && v.IsAgreed:
+		return Wait
 	}
-	return m.appendOnce() // after a crash, only some balancers may have the line
+	m.Hold = m.holdPrefix() + unique // the line from before the crash may have reached no balancer, or only some
+	return m.appendLine()
 }
 
-func (m *Move) afterHold(v View, newHold string) Step {
+func (m *Move) afterHold(v View, unique string) Step {
+	if strings.HasPrefix(v.Hold, m.holdPrefix()) {
+		m.End = ""
+		return m.whileHolding(v, unique)
+	}
+	m.Journal = Journal{}
 	switch {
 	case m.hasArrived(v):
 		return Done
 	case m.hasBegun:
 		return CalledOff
 	}
-	return m.begin(v, newHold) // that hold was from before a crash
+	return m.begin(v, unique) // that hold was from before a crash
 }
 
-func (m *Move) appendOnce() Step {
-	if m.appended == m.Journal {
-		return Wait
-	}
+func (m *Move) appendLine() Step {
 	m.appended = m.Journal
 	return Append
 }
