@@ -131,6 +131,9 @@ func (l *loop) sendRequest(ex *exchange, input []byte) {
 		l.withholdRequest(ex, input)
 		return
 	}
+	if !ex.InSubrequest() {
+		l.probeBeforeReading(ex)
+	}
 
 	out := l.writeBuf[:0]
 	if node.tls == nil { // with TLS, the PROXY header was sent before the handshake
@@ -172,7 +175,9 @@ func (l *loop) setRequestTimeouts(ex *exchange) {
 	client := ex.client
 	node := ex.node
 	u := &ex.upload
-	u.lastProgress = l.now
+	if !ex.InSubrequest() { // a subrequest does not advance the client's own request
+		u.lastProgress = l.now
+	}
 	var more time.Duration // timeout for the client to send more of the body
 	switch {
 	case node.writeBlocked():

@@ -9,8 +9,8 @@ import (
 	"roost/internal/traffic/proxy"
 )
 
-// A request on a route with auth is authenticated before its key is read. The client is not read
-// meanwhile, so its body waits in the socket or in its stream's window.
+// A request on a route with auth is authenticated before its key is read. Meanwhile its body waits
+// in the socket or in its stream's window, apart from the start that readAhead takes.
 
 func (l *loop) checkPassword(ex *exchange, input []byte) {
 	checker := l.engine.opts.Passwords

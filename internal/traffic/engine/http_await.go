@@ -1,7 +1,7 @@
 package engine
 
-// suspend makes an exchange wait in phase p for a result from another goroutine. The client is not
-// read meanwhile. The wait has no timer, so the result must come within a limited time.
+// suspend makes an exchange wait in phase p for a result from another goroutine. Only readAhead
+// reads the client meanwhile. The wait has no timer, so the result must come within a limited time.
 //
 // Any goroutine may call resume, once. The loop then calls next with the client's unconsumed bytes,
 // unless the exchange has ended.

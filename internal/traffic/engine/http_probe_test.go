@@ -27,15 +27,17 @@ func TestWaitingRequestIsDroppedOnlyIfItsClientGaveUp(t *testing.T) {
 		keyInBody     bool
 		served        bool
 	}{
-		"gives up":                     {first: 10, close: late},
-		"gives up after a second part": {second: 5000, pause: early, close: late},
-		"gives up with a held body":    {first: 300_000, second: 10, close: late, keyInBody: true},
-		"closes at once":               {first: 10, served: true},
-		"closes soon":                  {first: 10, close: early, served: true},
-		"closes after a slow upload":   {second: 5000, pause: late, served: true},
-		"closes after a large upload":  {second: 3 * maxReadAhead, pause: late, close: early, served: true},
-		"closes after a held body":     {first: 300_000, second: 5000, pause: late, keyInBody: true, served: true},
-		"half-closes late":             {second: 10, close: late, reads: true, served: true},
+		"gives up":                      {first: 10, close: late},
+		"gives up after a second part":  {second: 5000, pause: early, close: late},
+		"gives up with a held body":     {first: 300_000, second: 10, close: late, keyInBody: true},
+		"closes at once":                {first: 10, served: true},
+		"closes soon":                   {first: 10, close: early, served: true},
+		"closes after a slow upload":    {second: 5000, pause: late, served: true},
+		"closes after a large upload":   {second: 3 * maxReadAhead, pause: late, close: early, served: true},
+		"closes after a held body":      {first: 300_000, second: 5000, pause: late, keyInBody: true, served: true},
+		"gives up after a large upload": {second: 3 * maxReadAhead, close: late},
+		"half-closes after a large one": {second: 3 * maxReadAhead, close: late, reads: true, served: true},
+		"half-closes late":              {second: 10, close: late, reads: true, served: true},
 	} {
 		for where, wait := range waits {
 			t.Run(name+", "+where, func(t *testing.T) {

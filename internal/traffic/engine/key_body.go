@@ -36,6 +36,7 @@ func (l *loop) awaitBody(ex *exchange, input []byte) {
 	h := &ex.ownSearch().body
 	h.scanned = 0
 	ex.phase = phaseKeyInBody
+	l.probeBeforeReading(ex)
 	if out := ex.StartBodyPeek(&h.peek, l.writeBuf[:0]); len(out) > 0 && l.write(client, out, nil) != 0 {
 		l.clientGone(ex)
 		return
@@ -55,6 +56,9 @@ func (l *loop) readBody(ex *exchange) {
 		}
 		before := len(l.input(client))
 		b, errno := l.readInput(client, ownBodyBytes)
+		if len(b) > before {
+			ex.upload.lastProgress = l.now
+		}
 		switch {
 		case errno == syscall.EAGAIN:
 			return

@@ -11,8 +11,8 @@ import (
 	"roost/internal/traffic/route/lookup"
 )
 
-// A key that must be looked up in an HTTP service is resolved before the first attempt. The client
-// is not read meanwhile. The wait needs no timer, because every lookup has its own deadline.
+// A key that must be looked up in an HTTP service is resolved before the first attempt.
+// The wait needs no timer, because every lookup has its own deadline.
 
 // lookups holds the lookup client that all loops share. The client is created on first use.
 type lookups struct {

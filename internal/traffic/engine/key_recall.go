@@ -8,8 +8,7 @@ import (
 
 // The next request of a session may reach this balancer within milliseconds of a response through
 // another one. That balancer may know the session, or the session's node, before this one does. So
-// such a request waits until the others have been asked, or until a newer table has arrived. Its
-// client is not read meanwhile.
+// such a request waits until the others have been asked, or until a newer table has arrived.
 
 // Recaller asks other balancers for sessions. Its methods must not block.
 type Recaller interface {

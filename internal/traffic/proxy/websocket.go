@@ -53,7 +53,7 @@ func (x *Exchange) AppendSwitch(dst []byte, now mono.Time) []byte {
 	copy(salted[:], fieldValue(x.head, x.text, keyField))
 	copy(salted[keySize:], acceptSalt)
 	sum := sha1.Sum(salted[:])
-	dst = append(dst, "HTTP/1.1 101 Switching Protocols\r\n"...)
+	dst = append(x.appendVersion(dst), "101 Switching Protocols\r\n"...)
 	start := len(dst)
 	dst = append(dst, "Connection: Upgrade\r\nUpgrade: websocket\r\nSec-WebSocket-Accept: "...)
 	dst = append(base64.StdEncoding.AppendEncode(dst, sum[:]), "\r\n"...)
