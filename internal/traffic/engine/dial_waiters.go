@@ -25,6 +25,7 @@ const (
 	// its clients reconnect at once.
 	maxParkedTunnels = 1 << 16
 	// maxParkedHeld is the limit for held tenants, who wait long, and must not take the places of others.
+	// Each listener has a limit for them too; see hasRoomForHeld.
 	maxParkedHeld = 1 << 14
 )
 
@@ -112,7 +113,8 @@ func (l *loop) mayPark(d *dialing, limit time.Duration) bool {
 	full := l.parked-l.parkedTunnels-l.parkedHeld == maxParked
 	switch {
 	case d.isHeld:
-		full = l.parkedHeld == maxParkedHeld
+		isNew := d.parkedAt == 0 // a retry keeps its place, which another loop could otherwise take
+		full = l.parkedHeld == maxParkedHeld || (isNew && !l.hasRoomForHeld(d.client))
 	case d.isLong():
 		full = l.parkedTunnels == maxParkedTunnels
 	}
@@ -131,6 +133,7 @@ func (l *loop) countParked(d *dialing, n int) {
 	switch {
 	case d.isHeld:
 		l.parkedHeld += n
+		d.client.listener.held.Add(int64(n))
 	case d.isLong():
 		l.parkedTunnels += n
 	}

@@ -56,6 +56,7 @@ type listener struct {
 // had the same ID.
 type listenerCounts struct {
 	connCount          atomic.Int64 // open connections
+	held               atomic.Int64 // requests and TCP connections that wait for a held tenant
 	streamLimitReached atomic.Uint64
 	refused            atomic.Uint64
 	refusedAt          mono.Atomic // time of the last refusal

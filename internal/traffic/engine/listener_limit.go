@@ -18,6 +18,8 @@ const (
 	// From nearLimitPercent of the limit on, a warning is logged once per nearLimitEvery.
 	nearLimitPercent = 80
 	nearLimitEvery   = 10 * time.Minute
+	// heldPercent is the share of the limit that held tenants may take.
+	heldPercent = 50
 )
 
 // connectionLimit returns the maximum number of connections for a listener.
@@ -46,6 +48,14 @@ func (l *loop) withinLimit(ln *listener, s *core.ListenerSettings, n int64) bool
 		warn("listener has reached 80 % of limits.connections")
 	}
 	return n <= limit
+}
+
+// hasRoomForHeld reports whether a further client of c's listener may wait for a held tenant. An HTTP/2 stream counts as a
+// connection, because it may be the only one that keeps its connection open. Each loop may exceed the share by one.
+func (l *loop) hasRoomForHeld(c *conn) bool {
+	e := l.engine
+	limit := min(e.connectionLimit(c.settings(e.opts.Snapshot.Load())), e.descriptors.usable)
+	return c.listener.held.Load()*100 < limit*heldPercent
 }
 
 func (c *listenerCounts) countRefusal(now mono.Time) {
