@@ -18,6 +18,7 @@ const (
 	sslRequest    = "\x00\x00\x00\x08\x04\xd2\x16\x2f"
 	gssRequest    = "\x00\x00\x00\x08\x04\xd2\x16\x30"
 	cancelRequest = "\x00\x00\x00\x10\x04\xd2\x16\x2epid.1234"
+	startup       = "\x00\x00\x00\x12\x00\x03\x00\x00user\x00ann\x00\x00"
 )
 
 // askPostgres sends a request byte by byte, and checks the answer.
@@ -112,11 +113,30 @@ func (engine subject) TestPostgresClientThatLeavesFreesASilentNode(t *testing.T)
 
 func (engine subject) TestPostgresRequestsPassWhereNoRouteNeedsTheName(t *testing.T) {
 	p := engine.startRaw(t, "client_ip", "", nil, echo(t))
-	for _, request := range []string{sslRequest, gssRequest, cancelRequest} {
+	for _, request := range []string{sslRequest, gssRequest, cancelRequest, startup} {
 		c, br := p.Send(request)
 		c.CloseWrite()
 		if b, err := io.ReadAll(br); string(b) != request || err != nil {
 			t.Errorf("the echo of %q is %q, error %v", request, b, err)
+		}
+	}
+}
+
+func (engine subject) TestPostgresInClearTextIsRefusedWhereARouteNeedsTheName(t *testing.T) {
+	p := engine.startRaw(t, "sni", "", nil, RawNode(t, func(c net.Conn, _ int) {
+		t.Errorf("the route for all names passed %q to its node", readOnce(c))
+	}))
+	for i, asksForGSS := range []bool{false, true} {
+		c := p.Dial()
+		if asksForGSS {
+			askPostgres(t, c, gssRequest, "N")
+		}
+		askPostgres(t, c, startup, "E")
+		if rest, err := io.ReadAll(c); !strings.Contains(string(rest), "\x00C57P03\x00") || err != nil {
+			t.Errorf("the client read %q, error %v; want the SQLSTATE 57P03 and a close", rest, err)
+		}
+		if r := p.Wait(i + 1); r.Reason != "postgres_needs_tls" {
+			t.Errorf("record = %+v, want the reason postgres_needs_tls", r)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/traffic/protocol/sniff"
+	"roost/internal/traffic/proxy"
 )
 
 // A PostgreSQL client asks for TLS, and sends its ClientHello only after the server has agreed. A listener that
@@ -15,6 +16,7 @@ import (
 //	tcpConnected          repeat it to the node (tunnel_tcp.go)
 //	readPostgresAnswer    the node has agreed; send the ClientHello
 //	passCancel            the request was to cancel a query (tunnel_postgres_cancel.go)
+//	refuseClearPostgres   the client did not ask for TLS
 
 // expectsPostgresTLS reports whether c, the client of a TCP listener, has been told to begin TLS.
 func (c *conn) expectsPostgresTLS() bool { return c.served }
@@ -33,6 +35,9 @@ func (l *loop) answerPostgres(c *conn, snapshot *core.Snapshot, settings *core.L
 	switch request := sniff.Postgres(unsafeString(l.input(c))); {
 	case request == sniff.PostgresCancel:
 		l.passCancel(c, snapshot)
+		return true
+	case request == sniff.PostgresStartup:
+		l.refuseClearPostgres(c, snapshot)
 		return true
 	case c.eof:
 		return false
@@ -54,6 +59,18 @@ func (l *loop) answerPostgres(c *conn, snapshot *core.Snapshot, settings *core.L
 		l.awaitFirstBytes(c, settings)
 	}
 	return true
+}
+
+// refuseClearPostgres ends a session that would begin in clear text. By default, libpq tries one after TLS has failed
+// for any reason. It has no server name, so a route for all other names would take it to a server that it was not meant for.
+func (l *loop) refuseClearPostgres(c *conn, snapshot *core.Snapshot) {
+	tcp := l.newTCPSession(c)
+	tcp.Record.Offset = l.offset
+	reply := tcp.RejectClearPostgres(snapshot, &tcp.peer, c.created)
+	l.report(tcp.Finish(reply, l.now))
+	l.freeTCPSession(tcp)
+	l.write(c, proxy.AppendPostgresError(l.writeBuf[:0], reply), nil) // the connection closes even if this fails
+	l.close(c)
 }
 
 const causePostgresNoTLS = "the client asked for TLS as PostgreSQL does, and the node did not agree"

@@ -23,7 +23,12 @@ var postgresSamples = []struct {
 	{"the longest CancelRequest", postgresMessage(1234, 5678, "pid."+strings.Repeat("s", 256)), PostgresCancel},
 	{"a secret that is too long", postgresMessage(1234, 5678, "pid."+strings.Repeat("s", 257)), NotPostgres},
 	{"a secret that is too short", postgresMessage(1234, 5678, "pid.123"), NotPostgres},
-	{"StartupMessage", postgresMessage(3, 0, "user\x00ann\x00\x00"), NotPostgres},
+	{"StartupMessage", postgresMessage(3, 0, "user\x00ann\x00\x00"), PostgresStartup},
+	{"StartupMessage of protocol 3.2", postgresMessage(3, 2, "database\x00shop\x00user\x00ann\x00\x00"), PostgresStartup},
+	{"a long StartupMessage", postgresMessage(3, 0, "options\x00"+strings.Repeat("o", 9000)+"\x00user\x00ann\x00\x00"), PostgresStartup},
+	{"a query after a StartupMessage", postgresMessage(3, 0, "user\x00ann\x00\x00") + "Q", PostgresStartup},
+	{"user as a value", postgresMessage(3, 0, "database\x00user\x00\x00"), NotPostgres},
+	{"Kafka's request for metadata", "\x00\x00\x00\x12\x00\x03\x00\x00\x00\x00\x00\x01\x00\x04user\x00\x00\x00\x00", NotPostgres},
 	{"bytes after an SSLRequest", PostgresSSLRequest + "\x16", NotPostgres},
 	{"bytes after a CancelRequest", postgresMessage(1234, 5678, "pid.1234") + "x", NotPostgres},
 	{"the first byte of TLS", "\x16", NotPostgres},
@@ -46,7 +51,10 @@ func FuzzPostgres(f *testing.F) {
 		if Postgres(b) == NotPostgres {
 			return
 		}
-		if len(b) > maxPostgresCancel {
+		if Postgres(b) == PostgresStartup {
+			b = b[:binary.BigEndian.Uint32([]byte(b))]
+		}
+		if len(b) > maxPostgresStartup {
 			t.Fatalf("%d bytes count as a request or its start", len(b))
 		}
 		for n := range len(b) {
