@@ -1,9 +1,11 @@
 package serve
 
 import (
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"sync/atomic"
 
@@ -17,6 +19,7 @@ import (
 type layouts struct {
 	accepted *layout.Set
 	file     atomicfile.State
+	stored   []byte // the JSON in file; empty if there is no file, and nil if that is unknown
 
 	// After a start with departures, control gets served in place of mistaken, until a reload succeeds.
 	mistaken, served *core.Config
@@ -115,13 +118,28 @@ func (b *Balancer) acceptLayouts(cfg *core.Config) {
 }
 
 // save stores the accepted layouts for the next start. Without a pool that keeps data, there is no file.
+// It uses the disk only if they have changed, because a stalled disk would block the reload.
 func (l *layouts) save() {
+	if l.file.Dir == "" {
+		return
+	}
+	text := []byte{}
+	var err error
+	if len(l.accepted.Pools) > 0 {
+		text, err = json.Marshal(l.accepted)
+	}
 	switch {
-	case l.file.Dir == "":
-	case len(l.accepted.Pools) > 0:
-		l.file.SaveJSON(l.accepted)
+	case err != nil:
+		l.file.Report(err)
+	case l.stored != nil && bytes.Equal(text, l.stored):
+	case len(text) > 0:
+		l.file.Save(text) // after a failure, the backlog writes it again
+		l.stored = text
 	default:
-		l.file.Remove() // usually there is none
+		l.stored = nil
+		if err := l.file.Remove(); err == nil || errors.Is(err, fs.ErrNotExist) {
+			l.stored = text
+		}
 	}
 }
 

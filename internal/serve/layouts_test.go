@@ -2,6 +2,7 @@ package serve
 
 import (
 	"fmt"
+	"os"
 	"strings"
 	"testing"
 
@@ -66,6 +67,36 @@ func TestStartWithAnotherLayoutRefusesOnlyItsTenants(t *testing.T) {
 	lb = start(t, strings.Replace(tenantFile(t), "{ pool: site }", "{ match: { host: site.test }, pool: site }, { key: none, pool: tenants }", 1), testOptions{})
 	lb.wantResponse("/about", " /about")
 	lb.wantResponse("//t/acme/x", "key_ambiguous")
+}
+
+// A reload that used the file would hang while its disk stalls.
+func TestReloadUsesTheFileOfLayoutsOnlyIfTheyChange(t *testing.T) {
+	t.Parallel()
+	withData := tenantFile(t)
+	withoutData := strings.Replace(tenantFile(t), "keeps: data, shards: a", "keeps: cache", 1)
+	for _, file := range []string{withData, withoutData} {
+		lb := start(t, file, testOptions{})
+		const mark = "untouched"
+		path := lb.layouts.file.Path()
+		if err := os.WriteFile(path, []byte(mark), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		lb.write(strings.Replace(file, "site: { nodes:", "site: { retry: { tries: 1 }, nodes:", 1))
+		if r := lb.Reload(t.Context(), byAPI, false); !r.OK {
+			t.Fatalf("the reload failed: %+v", r.Errors)
+		}
+		if text, err := os.ReadFile(path); string(text) != mark {
+			t.Errorf("after a reload with the same layouts, the file has %q, error %v; want %q", text, err, mark)
+		}
+		lb.write(strings.NewReplacer("shards: a", "shards: b", "keeps: cache", "keeps: data, shards: b").Replace(file))
+		if r := lb.Remap(t.Context(), false); !r.OK {
+			t.Fatalf("the remap failed: %+v", r.Errors)
+		}
+		if text, err := os.ReadFile(path); !strings.Contains(string(text), `"shards":["b"]`) {
+			t.Errorf("after a reload with another shard, the file has %q, error %v; want the shard b", text, err)
+		}
+		lb.end()
+	}
 }
 
 func TestConnectionsOfATenantThatMovesAreClosed(t *testing.T) {
