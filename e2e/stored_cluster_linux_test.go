@@ -171,6 +171,36 @@ func checkCluster(t *testing.T, f *fixture) {
 	})
 }
 
+// fillBalancers keeps only the record of a cluster that lb2 has left, and in which lb3 has crashed.
+func fillBalancers(t *testing.T, f *fixture) {
+	ms := newListedCluster(t, 3, "acme,a\n")
+	ms[1].must(t, "leave")
+	ms[1].wait(t, patience)
+	ms[2].kill()
+	ms[0].stopCleanly(t)
+	f.write(t, filepath.Join("state", "balancers"), []byte(readText(t, ms[0].state, "balancers")))
+}
+
+func checkBalancers(t *testing.T, f *fixture) {
+	m := newStoredMember(t, "")
+	m.config = strings.Replace(memberConfig, "health: { probe: /healthz }", "keeps: data\n    tenants: tenants.csv", 1)
+	m.more = `routes: [ { key: "path[0]" } ]`
+	m.nodes = storedNode(1)
+	m.gossip = porttest.Free(t)
+	m.key = gossipKey(t)
+	m.addLines(t, "acme,n1\nacme,held\n")
+	f.restoreState(t, m.state)
+	boot(t, m)
+	m.upgrade(t)
+	m.awaitOutput(t, "members", "roost members forget lb3 MEMBER")
+	if _, _, code := m.roost(t, "keys", "wait-held", "acme", "--for", "0s"); code == 0 {
+		t.Error("wait-held succeeds without lb3")
+	}
+	m.must(t, "members", "forget", "lb3")
+	m.must(t, "keys", "wait-held", "acme")
+	m.must(t, "stop")
+}
+
 const storedObject = "roost"
 
 func newBucketMember(t *testing.T, s3 *buckettest.Server) *member {

@@ -138,7 +138,7 @@ func eachFile(t *testing.T, dir string, visit func(name string)) {
 const (
 	// checkedFiles are the files of a state directory whose contents a form checks.
 	checkedFiles = `roost.db roost.db-wal fn.db store.copy admin.token choices choices.journal groups groups.keys sources listings peers seat layouts edits tenants tenants.csv bucket.copy
-		gossip.keys store.keys certificates/*.pem certificates/*.kept certificates/account-*.json certificates/orders.json services/*.traits`
+		balancers gossip.keys store.keys certificates/*.pem certificates/*.kept certificates/account-*.json certificates/orders.json services/*.traits`
 	// transientFiles are not data: they describe running processes, or come from the test.
 	transientFiles = "*.lock *.db-shm roost.yaml services/*.lock services/*.log services/*.err"
 	// statePlaceholder stands for the state directory in the paths of configuration files, which the tests write there.

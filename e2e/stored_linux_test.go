@@ -48,6 +48,7 @@ func storedForms() []storedForm {
 		{"data", "0.10.0", nil, fillData, checkData},
 		{"tenants", "0.11.0", nil, fillTenants, checkTenants},
 		{"aside", "0.11.0", nil, fillEditsAside, checkEditsAside},
+		{"balancers", "0.12.0", nil, fillBalancers, checkBalancers},
 	}
 }
 

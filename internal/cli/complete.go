@@ -2,6 +2,7 @@ package cli
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -91,22 +92,16 @@ func (o *online) completePins(cmd *cobra.Command, args []string, _ string) ([]st
 	})
 }
 
-// completeUnreachable completes the only argument of a command with unreachable members.
+// completeUnreachable completes the arguments of a command with unreachable members.
 func (o *online) completeUnreachable(cmd *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-	if len(args) > 0 {
-		return nil, cobra.ShellCompDirectiveNoFileComp
-	}
 	return o.complete(cmd, func(ctx context.Context, c *client.Client) ([]string, error) {
 		s, err := c.Members(ctx)
 		if err != nil {
 			return nil, err
 		}
 		silent, _, _ := s.Apart()
-		var words []string
-		for _, id := range silent {
-			words = append(words, string(id))
-		}
-		return words, nil
+		words := memberNames(slices.Concat(silent, s.Missing))
+		return slices.DeleteFunc(words, func(name string) bool { return slices.Contains(args, name) }), nil
 	})
 }
 

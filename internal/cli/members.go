@@ -62,6 +62,10 @@ func showMembers(w io.Writer, s *core.MembersStatus, now time.Time) error {
 	if slices.ContainsFunc(s.Members, func(m core.MemberStatus) bool { return m.Blocked != "" }) {
 		text += "Open the gossip port between all members, for UDP and TCP in both directions.\n"
 	}
+	if len(s.Missing) > 0 {
+		text += "No tenant can move while balancers are missing that have not left. If they are gone for good, run:\n"
+		text += "  roost members forget " + clean(strings.Join(memberNames(s.Missing), " ")) + "\n"
+	}
 	if _, err := fmt.Fprintln(w, text); err != nil {
 		return fmt.Errorf("write: %w", err)
 	}
@@ -84,6 +88,13 @@ func showMembers(w io.Writer, s *core.MembersStatus, now time.Time) error {
 		rows = append(rows, []string{string(m.ID), m.Address, memberState(s, m), human.DurationTwoUnits(now.Sub(m.Since)), m.Epoch, config, m.Version})
 	}
 	return table(w, []string{"MEMBER", "ADDRESS", "STATE", "FOR", "TABLE VERSION", "CONFIG", "ROOST"}, rows)
+}
+
+func memberNames(ids []core.MemberID) (names []string) {
+	for _, id := range ids {
+		names = append(names, string(id))
+	}
+	return names
 }
 
 // memberState describes a member's reachability and roles in a few words.
@@ -159,25 +170,30 @@ func joinMembers(o *online) *cobra.Command {
 
 func forgetMember(o *online) *cobra.Command {
 	cmd := &cobra.Command{
-		Use:   "forget MEMBER",
-		Short: "Remove a member that will not return",
-		Long: "Forget removes an unreachable member at once. Otherwise it counts towards the majority for ten minutes, and while over\n" +
-			"half of the members are unreachable the cluster can decide nothing. Only forget a member that is gone for good: one\n" +
-			"that is merely cut off would keep making its own decisions.",
+		Use:   "forget MEMBER...",
+		Short: "Remove members that will not return",
+		Long: "Forget removes unreachable members at once. Otherwise each counts towards the majority for ten minutes, and while over\n" +
+			"half of the members are unreachable the cluster can decide nothing. No tenant can move until a missing balancer\n" +
+			"returns or is forgotten, however long that takes. Only forget a member that is gone for good: one that is merely\n" +
+			"cut off would keep making its own decisions.",
 		Example:           "  roost members forget lb3",
-		Args:              arguments(1, 1),
+		Args:              arguments(1, -1),
 		ValidArgsFunction: o.completeUnreachable,
 	}
-	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, args []string) error {
-		s, err := c.Forget(cmd.Context(), core.MemberID(args[0]))
-		if err != nil {
-			return explainStandalone(err)
+	cmd.RunE = o.run(func(cmd *cobra.Command, c *client.Client, args []string) (err error) {
+		var s *core.MembersStatus
+		for _, name := range args {
+			if s, err = c.Forget(cmd.Context(), core.MemberID(name)); err != nil {
+				return explainStandalone(err)
+			}
+			if o.output != "json" {
+				fmt.Fprintf(cmd.OutOrStdout(), "%s is removed from the cluster: %s\n", clean(name), clean(s.Summary))
+			}
 		}
 		if o.output == "json" {
 			return asJSON(cmd.OutOrStdout(), s)
 		}
-		_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s is removed from the cluster: %s\n", clean(args[0]), clean(s.Summary))
-		return err
+		return nil
 	})
 	return cmd
 }

@@ -36,6 +36,9 @@ func (p *Peers) seeds(ctx context.Context) []string {
 			case !slices.Contains(seeds, m.Addr):
 				seeds = append(seeds, m.Addr)
 			}
+			if m.Addr != "" {
+				p.known.mention(m.ID) // it may reach the store, but no peer
+			}
 		}
 	}
 	return seeds

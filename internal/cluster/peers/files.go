@@ -16,8 +16,9 @@ import (
 
 // Files in the state directory that preserve information about peers for the next start.
 const (
-	addressesName = "peers"    // the peers' addresses
-	listingsName  = "listings" // the peers' node listings, used until gossip delivers them again
+	addressesName = "peers"     // the peers' addresses
+	listingsName  = "listings"  // the peers' node listings, used until gossip delivers them again
+	balancersName = "balancers" // the balancers that have not left, and those that have
 	keysName      = "gossip.keys"
 	storeKeysName = "store.keys"
 )
@@ -30,6 +31,7 @@ type files struct {
 	saving    sync.Mutex // serializes writes
 	addresses atomicfile.State
 	listings  atomicfile.State
+	balancers atomicfile.State
 }
 
 func newFiles(dir string, unsaved *atomicfile.Backlog, log *slog.Logger) *files {
@@ -38,6 +40,9 @@ func newFiles(dir string, unsaved *atomicfile.Backlog, log *slog.Logger) *files 
 		listings: atomicfile.State{Dir: dir, Name: listingsName, Backlog: unsaved, Log: log,
 			LoadFailed: "failed to read peers' saved node lists; peers will send them again",
 			SaveFailed: "failed to save peers' node lists for the next start"},
+		balancers: atomicfile.State{Dir: dir, Name: balancersName, Backlog: unsaved, Log: log,
+			LoadFailed: "failed to read the record of the cluster's balancers; peers will send it again",
+			SaveFailed: "failed to save the record of the cluster's balancers"},
 	}
 }
 
@@ -51,18 +56,22 @@ func (p *Peers) SaveFiles(ctx context.Context) error {
 			// Skip the listings: peers may have left by now, and Save wrote them when shutdown
 			// began.
 			p.saveAddresses()
+			p.saveRecord()
 			return nil
 		case <-p.o.Replaced: // the new process sees peers that this one does not
 			return nil
+		case <-p.known.unsaved:
+			p.saveRecord()
 		case <-tick.C:
 			p.Save(ctx)
 		}
 	}
 }
 
-// Save writes the peers' addresses and node listings.
+// Save writes the peers' addresses and node listings, and the record of balancers.
 func (p *Peers) Save(ctx context.Context) {
 	p.saveAddresses()
+	p.saveRecord()
 	if p.Cluster() == nil || p.o.Config.State == "" {
 		return
 	}
@@ -87,6 +96,16 @@ func (p *Peers) saveAddresses() {
 		text = joinLines(known)
 	}
 	p.files.addresses.Save(text)
+}
+
+func (p *Peers) saveRecord() {
+	if p.Cluster() == nil {
+		return
+	}
+	p.recordVoters()
+	p.files.saving.Lock()
+	defer p.files.saving.Unlock()
+	p.files.balancers.SaveJSON(p.known.entries())
 }
 
 func (p *Peers) savedAddresses() []string { return loadLines(&p.files.addresses) }

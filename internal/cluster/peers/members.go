@@ -33,16 +33,26 @@ func (p *Peers) Forget(ctx context.Context, id core.MemberID) error {
 	if err != nil {
 		return err
 	}
-	if !known {
+	if !known && !slices.Contains(p.KnownBalancers(), id) {
 		return &core.ChangeError{Code: core.CodeNoMember, Text: fmt.Sprintf("there is no member %q", id)}
 	}
-	if err := p.control.Handle(ctx, control.MemberForgotten{Member: id}); err != nil {
+	if err := p.forgetHere(ctx, id); err != nil {
 		return &core.ChangeError{Code: core.CodeMemberReachable, Text: err.Error()}
 	}
-	p.callAll(ctx, messages.Question{Forget: id}) // unreachable balancers get this from the manifest
+	p.callAll(ctx, messages.Question{Forget: id}) // unreachable balancers get this from the manifest and the record
 	if _, err := cluster.Forget(ctx, id); err != nil {
 		p.o.Log.Info("failed to remove a member from gossip", "member", string(id), "error", err)
 	}
+	return nil
+}
+
+// forgetHere removes a member from this balancer's control loop and record. It fails if the member is reachable.
+func (p *Peers) forgetHere(ctx context.Context, id core.MemberID) error {
+	p.recordVoters()
+	if err := p.control.Handle(ctx, control.MemberForgotten{Member: id}); err != nil {
+		return err
+	}
+	p.known.forget(id)
 	return nil
 }
 
@@ -54,8 +64,9 @@ func (p *Peers) Seeds() []core.SeedStatus {
 	return p.finder.Status()
 }
 
-// Describe adds the state of the links to the members in s.
+// Describe adds the state of the links to the members in s, and the missing balancers.
 func (p *Peers) Describe(s *core.Status) {
+	p.describeMissing(s)
 	cluster := p.Cluster()
 	if cluster == nil {
 		return
@@ -117,22 +128,4 @@ func (p *Peers) Balancers() (ids []core.MemberID) {
 		ids = append(ids, m.ID)
 	}
 	return ids
-}
-
-// KnownBalancers returns all other balancers of the cluster, also those that are stopped or unreachable, until they are forgotten.
-func (p *Peers) KnownBalancers() []core.MemberID {
-	if p.Alone() {
-		return nil
-	}
-	ids := p.Balancers()
-	for _, m := range p.control.Status().Members.Members {
-		if strings.Contains(m.Roles, core.Balancer.String()) {
-			ids = append(ids, m.ID)
-		}
-	}
-	if m := p.o.Tables.InForce(); m != nil {
-		ids = slices.Concat(ids, m.Voters, m.Unreachable)
-	}
-	slices.Sort(ids)
-	return slices.DeleteFunc(slices.Compact(ids), func(id core.MemberID) bool { return id == p.o.Self.ID })
 }
