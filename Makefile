@@ -147,6 +147,11 @@ faults: ## three real balancers under random faults, with each store: over 5 min
 	$(GO) test ./e2e -v -count=1 -timeout 0 -parallel 3 -artifacts -outputdir '$(abspath $(BIN))/faults' -run '^TestClusterKeepsItsPromisesUnderFaults$$' \
 	  -faults.seed $(SEED) -faults.stores '$(STORES)' -faults.rounds $(ROUNDS) -faults.only '$(FAULTS)'
 
+.PHONY: tenant-moves
+tenant-moves: ## empty a PostgreSQL server of 50 writing tenants, then kill the command, its script and a balancer in 20 runs of 5 tenants; SEED=n repeats the kills
+	RAPID_SEED=$(SEED) $(GO) test ./e2e -v -count=1 -timeout 0 -run '^TestOneCommandEmptiesAPostgresServerAndOutlastsKills$$' \
+	  -moves.tenants 50 -moves.runs 20 -moves.batch 5 $(ARGS)
+
 .PHONY: soak
 soak: ## months of reloads, deployments, upgrades, and fresh nodes and keys; fails if anything keeps growing: about 10 minutes; needs root and node
 	$(GO) test ./e2e -v -count=1 -timeout 15m -run '^TestSoak$$' -soak.rounds 240

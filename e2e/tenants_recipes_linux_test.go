@@ -17,7 +17,6 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"roost/internal/store/dbtest"
 	"roost/internal/testkit/porttest"
 	"roost/internal/testkit/waittest"
 )
@@ -70,8 +69,8 @@ func awaitWrites(t *testing.T, counts []atomic.Int64) {
 	}
 }
 
-// play runs the manual's script for the move with the given variables.
-func (s *growingSite) play(t *testing.T, script string, variables ...string) {
+// play moves the tenant with a script, which gets the given variables.
+func (s *growingSite) play(t *testing.T, variables []string, script ...string) {
 	ctx, stop := context.WithCancel(t.Context())
 	var writers sync.WaitGroup
 	defer writers.Wait()
@@ -102,7 +101,7 @@ func (s *growingSite) play(t *testing.T, script string, variables ...string) {
 		}
 	}
 	awaitWrites(t, counts)
-	s.runScript(t, script, variables)
+	s.move(t, variables, script)
 	awaitWrites(t, counts)
 	stop()
 	writers.Wait()
@@ -120,17 +119,11 @@ func (s *growingSite) play(t *testing.T, script string, variables ...string) {
 	t.Logf("%d of %d writes were acknowledged", len(s.acknowledged), s.values.Load())
 }
 
-func (s *growingSite) runScript(t *testing.T, script string, variables []string) {
-	functions := fmt.Sprintf("roost() { %q \"$@\" --socket %q; }\nadd_line() {\n", roostBinary(t), filepath.Join(s.balancers[0].state, "roost.sock"))
-	for _, m := range s.balancers {
-		functions += fmt.Sprintf("echo \"$1\" >> %q\n", filepath.Join(m.state, "tenants.csv"))
-	}
-	cmd := exec.Command("sh", "-c", functions+"}\n"+script)
-	cmd.Dir = t.TempDir()
-	cmd.Env = append(os.Environ(), variables...)
+func (s *growingSite) move(t *testing.T, variables, script []string) {
+	mover := newTenantMover(t, s.balancers, variables...)
 	began := time.Now()
-	if out, err := cmd.CombinedOutput(); err != nil {
-		t.Fatalf("the manual's script fails: %v\n%s", err, out)
+	if code := mover.start(t, append([]string{s.tenant, "c", "--"}, script...)...).wait(t, 2*patience); code != 0 {
+		t.Fatalf("roost tenants move exits with %d, want 0", code)
 	}
 	t.Logf("the move took %v", time.Since(began))
 }
@@ -165,15 +158,18 @@ func TestRegistriesGrowAndMoveATenantThatPushes(t *testing.T) {
 		return got == string(content)
 	}
 	var registries []*imageRegistry
+	mounts := t.TempDir()
 	for _, name := range []string{"a", "b", "c"} {
 		r := &imageRegistry{name: name, addr: porttest.Free(t), dir: t.TempDir()}
 		r.start(t)
+		if err := os.Symlink(r.dir, filepath.Join(mounts, name)); err != nil {
+			t.Fatal(err)
+		}
 		registries = append(registries, r)
 		s.nodes = append(s.nodes, name+"="+r.addr)
 	}
 	s.start(t, blockAfter(t, "uses/stores.md", "## Tenants and repositories", "yaml"))
-	const folder = "/docker/registry/v2"
-	s.play(t, blockAfter(t, "uses/stores.md", "For a registry, run this", "sh"), "old="+registries[0].dir+folder, "new="+registries[2].dir+folder)
+	s.play(t, nil, tenantsExample(t, "copy-registry.sh"), mounts)
 	if push("http://"+registries[0].addr, "acme", 0) {
 		t.Error("the old copy still takes pushes")
 	}
@@ -182,31 +178,17 @@ func TestRegistriesGrowAndMoveATenantThatPushes(t *testing.T) {
 func TestPostgresGrowsAndMovesATenantThatWrites(t *testing.T) {
 	t.Parallel()
 	psql := program(t, "psql")
-	const domain = ".db.example.com"
-	certificate := newCA(t).issue(t, 2, "db.example.com")
-	direct := func(server *dbtest.Server) string {
-		return fmt.Sprintf("host=127.0.0.1 port=%d user=%s password='%s'", server.Port, dbtest.User, dbtest.Password)
-	}
-	s := &growingSite{}
-	var servers []*dbtest.Server
-	for _, name := range []string{"a", "b", "c"} {
-		server := dbtest.StartWithTLS(t, readText(t, certificate.cert), readText(t, certificate.key))
-		servers = append(servers, server)
-		s.nodes = append(s.nodes, fmt.Sprintf("%s=127.0.0.1:%d", name, server.Port))
-	}
-	s.signUp = func(name string, node int) string {
-		servers[node].Exec("", "CREATE DATABASE "+name)
-		servers[node].Exec(name, "CREATE TABLE t (value int PRIMARY KEY)")
-		return name + domain
+	shards := startPostgresShards(t, 3)
+	s := &growingSite{nodes: shards.nodes(), signUp: shards.signUp}
+	asTenant := func(address string) string {
+		return fmt.Sprintf("host=%s hostaddr=127.0.0.1 port=%s user=%s password=%[3]s dbname=acme", s.tenant, portIn(address), tenantRole)
 	}
 	var sessions sync.Map // one for each balancer and tenant, until it fails
 	query := func(m *member, tenant, sql string, value int) bool {
 		key := m.name + " " + tenant
 		session, isOpen := sessions.Load(key)
 		if !isOpen {
-			config, _ := pgx.ParseConfig(fmt.Sprintf("host=%s port=%s user=%s password='%s' dbname=%s", tenant, portIn(m.web), dbtest.User, dbtest.Password, strings.TrimSuffix(tenant, domain)))
-			config.LookupFunc = func(context.Context, string) ([]string, error) { return []string{"127.0.0.1"}, nil }
-			conn, err := pgx.ConnectConfig(t.Context(), config)
+			conn, err := connectTenant(t.Context(), m.web, strings.TrimSuffix(tenant, tenantDomain))
 			if err != nil {
 				return false
 			}
@@ -227,14 +209,13 @@ func TestPostgresGrowsAndMovesATenantThatWrites(t *testing.T) {
 		return query(m, tenant, "SELECT FROM t WHERE value = $1", value)
 	}
 	s.start(t, blockAfter(t, "guide/configuration.md", "### PostgreSQL", "yaml"))
-	s.play(t, blockAfter(t, "uses/stores.md", "For PostgreSQL, `old`", "sh"), "old="+direct(servers[0]), "new="+direct(servers[2]))
-	if _, _, code := command(t, patience, "", psql, direct(servers[0])+" dbname=acme", "-c", "INSERT INTO t VALUES (0)"); code == 0 {
+	s.play(t, postgresVariables(), tenantsExample(t, "copy-postgresql.sh"))
+	if _, _, code := command(t, patience, "", psql, asTenant(shards.address(0)), "-c", "INSERT INTO t VALUES (0)"); code == 0 {
 		t.Error("the old copy still takes writes")
 	}
 
 	// Ctrl-C in psql, with libpq's default settings.
-	through := fmt.Sprintf("host=%s hostaddr=127.0.0.1 port=%s user=%s password='%s' dbname=acme", s.tenant, portIn(s.balancers[0].web), dbtest.User, dbtest.Password)
-	sleeper := start(t, exec.Command(psql, through, "-c", "SELECT pg_sleep(600)"))
+	sleeper := start(t, exec.Command(psql, asTenant(s.balancers[0].web), "-c", "SELECT pg_sleep(600)"))
 	waittest.For(t, "the query", func() bool {
 		return query(s.balancers[1], s.tenant, "SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND pid > $1", 0)
 	})
