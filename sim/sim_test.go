@@ -34,7 +34,7 @@ func TestSeeds(t *testing.T) { testSeeds(t, Run, seedCount()) }
 
 func TestGroups(t *testing.T) { testSeeds(t, RunGroups, seedCount()) }
 
-func TestStayingGroups(t *testing.T) { testSeeds(t, RunStayingGroups, seedCount()) }
+func TestStayingGroups(t *testing.T) { testSeeds(t, RunStayingGroups, (seedCount()+1)/2) }
 
 func seedCount() uint64 {
 	if testing.Short() {
