@@ -21,7 +21,7 @@ func (c *child) cpuTime(t testing.TB) time.Duration {
 	return time.Duration(user+system) * 10 * time.Millisecond
 }
 
-// BenchmarkManyTenants measures the start of a balancer with a large tenants file, and 1,000 appends to it, 20 ms apart.
+// BenchmarkManyTenants measures the start of a balancer with a large tenants file, 1,000 appends to it, 20 ms apart, and its list.
 func BenchmarkManyTenants(b *testing.B) {
 	for _, count := range []int{1_000_000, 10_000_000} {
 		b.Run(fmt.Sprint(count), func(b *testing.B) {
@@ -47,6 +47,12 @@ func BenchmarkManyTenants(b *testing.B) {
 			b.ReportMetric((m.cpuTime(b) - started).Seconds(), "appends-cpu-s")
 			b.ReportMetric(float64(m.memory(b, "VmRSS:"))/1e6, "MB")
 			b.ReportMetric(float64(m.memory(b, "VmHWM:"))/1e6, "peak-MB")
+			began := time.Now()
+			list := m.must(b, "tenants", "list")
+			b.ReportMetric(time.Since(began).Seconds(), "list-s")
+			if lines := strings.Count(list, "\n"); lines < count {
+				b.Errorf("the list has %d lines, want at least %d", lines, count)
+			}
 		})
 	}
 }

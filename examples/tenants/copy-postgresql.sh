@@ -13,8 +13,8 @@ set -eu
 
 # The database is named after the first label of the host name: acme.db.example.com has the database acme.
 database=${ROOST_TENANT%%.*}
-old=postgresql://$ROOST_FROM_ADDRESS
-new=postgresql://$ROOST_TO_ADDRESS
+old=postgresql://${ROOST_FROM_ADDRESS:?}
+new=postgresql://${ROOST_TO_ADDRESS:?}
 
 case $database in '' | postgres | template0 | template1)
 	echo "$0: $ROOST_TENANT has no database of its own" >&2

@@ -5,6 +5,7 @@
 #
 # That folder has the rootdirectory of each registry under the name of its node, for example as the NFS mounts
 # /mnt/registries/a and /mnt/registries/c. Run the script as the registries' user. It needs rsync 3.2.4 or later.
+# On a registry that has no images yet, create the folder docker/registry/v2 first.
 # All registries need the same http.secret, so that uploads go on after the move.
 #
 # To lock the old copy, the script moves it to locked/TENANT, and puts a file in the place of repositories/TENANT.
@@ -18,9 +19,9 @@ case $tenant in '' | . | .. | */*)
 	exit 1
 esac
 
-# cd fails if a folder is missing, which must not pass for a tenant without images.
-old=$(cd "$1/$ROOST_FROM" && pwd)/docker/registry/v2
-new=$(cd "$1/$ROOST_TO" && pwd)/docker/registry/v2
+# cd fails if a folder is missing or not mounted, which must not pass for a tenant without images.
+old=$(cd "$1/$ROOST_FROM/docker/registry/v2" && pwd)
+new=$(cd "$1/$ROOST_TO/docker/registry/v2" && pwd)
 live=$old/repositories/$tenant
 locked=$old/locked/$tenant
 incoming=$new/incoming/$tenant

@@ -132,7 +132,8 @@ func moveTenants(o *online) *cobra.Command {
 			"ROOST_TO_ADDRESS, and the unique name ROOST_HOLD.\n\n" +
 			"With --list, leave TENANT out. The tenants move one after another, until one fails. Those on SHARD are skipped.",
 		Example: "  roost tenants move acme c -- ./copy-tenant.sh\n" +
-			"  roost tenants list --shard a | roost tenants move --list - c --add-line ./add-line.sh -- ./copy-tenant.sh",
+			"  roost tenants list --shard a > moving.csv\n" +
+			"  roost tenants move --list moving.csv c --add-line ./add-line.sh -- ./copy-tenant.sh",
 	}
 	list := cmd.Flags().String("list", "", "file with a tenant in the first column of each line, or - for standard input")
 	m.register(cmd)
@@ -182,6 +183,9 @@ func readTenantNames(file string, stdin io.Reader) ([]string, error) {
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", file, err)
+	}
+	if len(names) == 0 {
+		return nil, fmt.Errorf("%s lists no tenant", file)
 	}
 	return names, nil
 }

@@ -13,6 +13,7 @@ import (
 	"syscall"
 	"time"
 
+	"roost/internal/core"
 	"roost/internal/machine/atomicfile"
 	"roost/internal/plan/tenants"
 )
@@ -38,7 +39,7 @@ func userStateDir() string {
 }
 
 // openMoveJournal locks and reads a tenant's journal. It calls onWait if it has to wait for the lock.
-func openMoveJournal(ctx context.Context, tenant string, onWait func()) (*moveJournal, error) {
+func openMoveJournal(ctx context.Context, pool core.PoolID, tenant string, onWait func()) (*moveJournal, error) {
 	dir := userStateDir()
 	if dir == "" {
 		return nil, errors.New("a move needs a directory for its journal; set HOME or XDG_STATE_HOME")
@@ -47,7 +48,7 @@ func openMoveJournal(ctx context.Context, tenant string, onWait func()) (*moveJo
 	if err := atomicfile.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("create the directory for the journal of the move: %w", err)
 	}
-	path := filepath.Join(dir, fmt.Sprintf("%x", sha256.Sum256([]byte(tenant))))
+	path := filepath.Join(dir, fmt.Sprintf("%x", sha256.Sum256([]byte(string(pool)+"\n"+tenant))))
 	for tries := 0; ; tries++ {
 		f, err := tryLock(path)
 		if err != nil {

@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -50,7 +51,7 @@ type tenantMover struct {
 
 func (m *tenantMover) register(cmd *cobra.Command) {
 	cmd.Flags().StringVar(&m.addLine, "add-line", "", "shell command that appends its standard input to the file of every balancer; needed with several")
-	cmd.Flags().DurationVar(&m.limit, "for", 20*time.Second, "how long to wait for the balancers at each step, and for open requests to end")
+	cmd.Flags().DurationVar(&m.limit, "for", 20*time.Second, "how long each step may take, apart from the script; that includes the wait for open requests")
 }
 
 // movedTenant is the result of a move or a removal.
@@ -85,8 +86,10 @@ func (m *tenantMover) run(cmd *cobra.Command, o *online, c *client.Client, pools
 	m.pools = pools
 	m.isRemote = c.IsOverTCP()
 	m.progress = cmd.ErrOrStderr()
-	if err := m.checkTarget(to); err != nil {
-		return err
+	if m.script != nil {
+		if _, err := exec.LookPath(m.script[0]); err != nil {
+			return usage("cannot run the script: %w", err)
+		}
 	}
 	results := []*movedTenant{}
 	var err error
@@ -106,32 +109,7 @@ func (m *tenantMover) run(cmd *cobra.Command, o *online, c *client.Client, pools
 	if o.output == "json" {
 		return errors.Join(err, asJSON(cmd.OutOrStdout(), results))
 	}
-	if len(names) == 0 {
-		fmt.Fprintln(cmd.OutOrStdout(), "the list has no tenant")
-	}
 	return err
-}
-
-// checkTarget finds the mistakes that need no hold to show.
-func (m *tenantMover) checkTarget(to core.NodeID) error {
-	if m.script == nil {
-		return nil
-	}
-	if _, err := exec.LookPath(m.script[0]); err != nil {
-		return usage("cannot run the script: %w", err)
-	}
-	for i := range m.pools {
-		p := &m.pools[i]
-		n := findNode(p, to)
-		if n == nil {
-			return fmt.Errorf("pool %s has no node %q", p.ID, to)
-		}
-		switch state := problems.State(n); state {
-		case api.StateUnhealthy, api.StateDraining, api.StateDown, api.StateNotReady:
-			return fmt.Errorf("node %s of pool %s is %s, so it would refuse the tenant", to, p.ID, state)
-		}
-	}
-	return nil
 }
 
 // tenantMove is the move or the removal of one tenant.
@@ -149,6 +127,7 @@ type tenantMove struct {
 	appendErr                  error // of the last line
 	cause                      error // why the move is called off
 	reported                   string
+	mayBeLocked                bool // a script may have left the old copy locked
 }
 
 func (t *tenantMove) printf(format string, args ...any) {
@@ -160,21 +139,54 @@ func (t *tenantMove) run(ctx context.Context) (err error) {
 	if t.last, err = t.client.Hold(ctx, t.pools[0].ID, t.name); err != nil {
 		return err
 	}
+	if t.last.Column == "" {
+		return errors.New("the balancer runs an older release than this command; run 'roost upgrade' first")
+	}
 	t.result = movedTenant{Tenant: t.last.Tenant, To: t.To}
 	if err := t.checkAddLine(); err != nil {
 		return err
 	}
-	t.journal, err = openMoveJournal(ctx, t.last.Tenant, func() { t.printf("waiting for another run of this command, or for its script") })
+	if err := t.checkTarget(ctx); err != nil {
+		return err
+	}
+	pool := slices.MinFunc(t.pools, func(a, b core.PoolStatus) int { return cmp.Compare(a.ID, b.ID) }).ID
+	t.journal, err = openMoveJournal(ctx, pool, t.last.Tenant, func() { t.printf("waiting for another run of this command, or for its script") })
 	if err != nil {
 		return err
 	}
 	defer func() { t.journal.close(t.Journal, err == nil) }()
 	t.Journal = t.journal.last
+	t.mayBeLocked = t.Hold != "" && t.End != t.To
 	t.stepAt = time.Now()
 	for isOver := false; !isOver; {
 		isOver, err = t.step(ctx)
 	}
+	if hasMoved := t.result.From != "" && (err == nil || t.End == t.To); t.mayBeLocked && !hasMoved && t.last.Node != "" {
+		t.printf("a script may have left its copy on %s locked; repeat the move, or unlock that copy", t.last.Node)
+	}
 	return err
+}
+
+// checkTarget gets the present nodes, and fails if the new shard would refuse the tenant.
+func (t *tenantMove) checkTarget(ctx context.Context) (err error) {
+	if t.script == nil || t.last.Node == t.To {
+		return nil
+	}
+	if t.pools, err = poolsOfTenantsFile(ctx, t.client, t.pools[0].ID); err != nil {
+		return err
+	}
+	for i := range t.pools {
+		p := &t.pools[i]
+		n := findNode(p, t.To)
+		if n == nil {
+			return fmt.Errorf("pool %s has no node %q", p.ID, t.To)
+		}
+		switch state := problems.State(n); state {
+		case api.StateUnhealthy, api.StateDraining, api.StateDown, api.StateNotReady:
+			return fmt.Errorf("node %s of pool %s is %s, so it would refuse the tenant", t.To, p.ID, state)
+		}
+	}
+	return nil
 }
 
 func (t *tenantMove) checkAddLine() error {
@@ -212,10 +224,10 @@ func (t *tenantMove) step(ctx context.Context) (isOver bool, err error) {
 		}
 		return true, nil
 	case tenants.CalledOff:
-		cause := cmp.Or(t.cause, errors.New("another line has ended its hold; the script may have left the old copy locked, so run this command again"))
+		cause := cmp.Or(t.cause, errors.New("another line has ended its hold"))
 		return true, fmt.Errorf("%q stays on %s, because %w", answer.Tenant, cmp.Or(answer.Node, "no node"), cause)
 	case tenants.HeldByOther:
-		return true, fmt.Errorf("%q has another hold; if no move is running, end that with the line %s", answer.Tenant,
+		return true, fmt.Errorf("%q has another hold; if no move is running, unlock its old copy, and end the hold with the line %s", answer.Tenant,
 			tenantfile.AppendLine(nil, answer.Column, answer.Node, answer.Hold))
 	case tenants.Unknown:
 		return true, fmt.Errorf("%q is not listed; check its spelling, or sign it up with a line", answer.Tenant)
@@ -246,7 +258,13 @@ func (t *tenantMove) appendLine() (isOver bool, err error) {
 		t.heldAt = time.Now()
 		t.printf("holding it")
 	}
-	t.sendLine()
+	t.appendErr = nil
+	if t.End == "" && t.last.OnlyPinned { // otherwise the lines of the move would count only as long as the pin stays
+		t.appendErr = t.send(tenantfile.AppendLine(nil, t.last.Column, t.last.Node, ""))
+	}
+	if t.appendErr == nil {
+		t.appendErr = t.send(t.line())
+	}
 	t.stepAt = time.Now()
 	if t.appendErr != nil && t.End == "" {
 		t.giveUp(t.appendErr)
@@ -254,19 +272,33 @@ func (t *tenantMove) appendLine() (isOver bool, err error) {
 	return false, nil
 }
 
-func (t *tenantMove) sendLine() {
-	line := append(t.line(), '\n')
+// send appends a line to the file of every balancer.
+func (t *tenantMove) send(line []byte) (err error) {
+	text := string(line) + "\n"
 	if t.addLine == "" {
-		t.appendErr = tenantfile.Append(tenantsFileOf(&t.pools[0]), line)
+		err = tenantfile.Append(tenantsFileOf(&t.pools[0]), []byte(text))
 	} else {
-		cmd := t.command("sh", "-c", t.addLine)
-		cmd.Stdin = strings.NewReader(string(line))
-		t.appendErr = cmd.Run()
+		err = t.runAddLine(text)
 	}
 	t.appendedAt = time.Now()
-	if t.appendErr != nil {
-		t.appendErr = fmt.Errorf("appending the line %s has failed: %w", t.line(), t.appendErr)
+	if err != nil {
+		return fmt.Errorf("appending the line %s has failed: %w", line, err)
 	}
+	return nil
+}
+
+func (t *tenantMove) runAddLine(text string) error {
+	cmd := t.command("sh", "-c", t.addLine)
+	cmd.Stdin = strings.NewReader(text)
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	limit := time.AfterFunc(t.limit, func() { syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) })
+	err := cmd.Wait()
+	if isLate := !limit.Stop(); isLate && err != nil {
+		return fmt.Errorf("--add-line has not ended within %v", t.limit)
+	}
+	return err
 }
 
 // command returns a program that inherits the journal's lock, so that a later run waits for it. It has a session of its own,
@@ -292,7 +324,7 @@ func (t *tenantMove) wait() (isOver bool, err error) {
 	case waited >= t.limit, t.cause != nil && t.Hold == "":
 		return true, t.timeoutError(awaited)
 	case t.appendErr != nil && t.End != "" && time.Since(t.appendedAt) >= appendAgainAfter:
-		t.sendLine()
+		t.appendErr = t.send(t.line())
 	case waited >= reportWaitAfter && awaited != t.reported:
 		t.reported = awaited
 		t.printf("waiting, because %s", awaited)
@@ -326,7 +358,7 @@ func (t *tenantMove) timeoutError(awaited string) error {
 	case t.End != "" && t.askErr == nil && t.last.Hold != t.Hold:
 		return fmt.Errorf("%q stays on %s, because %w; not all balancers have confirmed that", tenant, t.End, cmp.Or(t.cause, errors.New(clean(awaited))))
 	}
-	return fmt.Errorf("%q has not moved, and may be held: %s; run this command again", tenant, clean(awaited))
+	return fmt.Errorf("%q has not moved: %s; run this command again, because its hold may apply now or arrive later", tenant, clean(awaited))
 }
 
 // copy runs the script, and decides the end of the hold.
@@ -340,6 +372,7 @@ func (t *tenantMove) copy(ctx context.Context) {
 			return
 		}
 	}
+	t.mayBeLocked = t.mayBeLocked || t.script != nil
 	t.result.From = from
 	t.Copied()
 	t.stepAt = time.Now()
@@ -365,6 +398,7 @@ func (t *tenantMove) runScript(ctx context.Context) error {
 		case err := <-ended:
 			if err != nil {
 				terminate() // the programs that it has left running
+				t.mayBeLocked = t.mayBeLocked || !isOwnFailure(err)
 				return fmt.Errorf("the script has failed: %w", err)
 			}
 			return nil
@@ -378,10 +412,15 @@ func (t *tenantMove) runScript(ctx context.Context) error {
 	}
 	t.printf("stopping the script, because %v", cause)
 	terminate()
-	if err := <-ended; err == nil { // it has finished, and has not undone its lock
-		return nil
-	}
+	// Status 0 now does not mean that the copy is complete. But it may be, and then the script has not undone its lock.
+	t.mayBeLocked = t.mayBeLocked || !isOwnFailure(<-ended)
 	return cause
+}
+
+// isOwnFailure reports whether a script has ended with a status of its own other than 0, so that it could undo its lock.
+func isOwnFailure(err error) bool {
+	exit, ok := errors.AsType[*exec.ExitError](err)
+	return ok && exit.Exited()
 }
 
 func (t *tenantMove) addressOf(id core.NodeID) string {

@@ -116,11 +116,12 @@ type TenantHold struct {
 	Balancers int      `json:"balancers" doc:"the number of balancers that were asked"`
 	Obstacles []string `json:"obstacles" doc:"why some balancers may still reach the data"`
 
-	Node    core.NodeID `json:"node" doc:"the node that has the tenant's data, also during a hold; empty if it is unlisted or removed"`
-	HasHold bool        `json:"has_hold" doc:"the tenant's last line on this balancer is a hold"`
-	Hold    string      `json:"hold,omitempty" doc:"the name of that hold, which the line that ends it must repeat"`
-	Column  string      `json:"column" doc:"the first column of the tenant's lines, with quotes and escapes"`
-	Doubts  []string    `json:"doubts" doc:"why some balancers may not agree on the node and the hold"`
+	Node       core.NodeID `json:"node" doc:"the node that has the tenant's data, also during a hold; empty if it is unlisted or removed"`
+	HasHold    bool        `json:"has_hold" doc:"the tenant's last line on this balancer is a hold"`
+	Hold       string      `json:"hold,omitempty" doc:"the name of that hold, which the line that ends it must repeat"`
+	Column     string      `json:"column" doc:"the first column of the tenant's lines, with quotes and escapes"`
+	OnlyPinned bool        `json:"only_pinned,omitempty" doc:"the tenant has no line, and would be refused without its pin"`
+	Doubts     []string    `json:"doubts" doc:"why some balancers may not agree on the node and the hold"`
 }
 
 // Spread is the number of homes that a key uses at this balancer now.

@@ -55,7 +55,10 @@ func TestShortestListGivesEachTenantTheSameState(t *testing.T) {
 	names := []string{"x", "y", "pinned"}
 	nodes := []core.NodeID{"a", "b", core.HeldNode, core.HeldNode, core.RemovedNode}
 	for range 2000 {
-		rules := Rules{Unhashed: rnd.IntN(2) == 0, Pins: map[string]core.NodeID{"pinned": "a"}}
+		var rules Rules
+		if rnd.IntN(2) == 0 {
+			rules = Rules{Unhashed: true, Pins: map[string]core.NodeID{"pinned": "a"}}
+		}
 		placed := func(tenant string) core.NodeID {
 			if rules.places([]byte(tenant)) {
 				return "a"

@@ -94,8 +94,12 @@ func (o Own) appendLines(lines []Line, last core.TenantEntry, only core.NodeID) 
 	if only != "" && dataOn != only {
 		return lines
 	}
+	pinned := o.Rules.Pins[string(last.Tenant)]
+	if pinned != "" && listed != "" { // with this line, the others stay valid without the pin
+		lines = append(lines, Line{Tenant: last.Tenant, Node: pinned})
+	}
 	switch {
-	case listed == "":
+	case listed == "", listed == pinned:
 	case o.Rules.places(last.Tenant): // only a hold lets a line overrule a pin or the shards
 		lines = append(lines, Line{Tenant: last.Tenant, Node: core.HeldNode}, Line{Tenant: last.Tenant, Node: listed})
 	case listed != core.RemovedNode:

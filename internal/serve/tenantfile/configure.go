@@ -105,11 +105,16 @@ func (k *Keeper) prepare(plan *Plan, id core.PoolID, next *planned) {
 	k.mu.Lock()
 	p := k.pools[id]
 	next.isRead = p == nil || p.fault != "" || !p.settings.Equal(next.settings)
+	isStalled := p != nil && p.read.isStalled() && p.settings.Path == next.settings.Path
 	k.mu.Unlock()
-	if !next.isRead {
+	switch {
+	case !next.isRead:
 		return
+	case isStalled: // another read would block all changes
+		next.err = errors.New("an earlier read has not ended")
+	default:
+		next.reader, next.err = Read(next.settings, mono.Now())
 	}
-	next.reader, next.err = Read(next.settings, mono.Now())
 	if next.err != nil {
 		plan.Unreadable = append(plan.Unreadable, departure(id, "the tenants file of pool %s cannot be read: %v", id, next.err))
 		return

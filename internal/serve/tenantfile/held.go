@@ -90,7 +90,9 @@ func (k *Keeper) lastLineOf(id core.PoolID, name string) (hold, api.TenantHold, 
 		return hold{}, api.TenantHold{}, &core.ChangeError{Code: core.CodeBadChange, Text: fmt.Sprintf("no line of a tenants file can name %s", quote(name))}
 	}
 	result := api.TenantHold{Tenant: tenant, Column: p.settings.column(tenant), Obstacles: []string{}, Doubts: []string{}}
-	return hold{Tenant: tenant, Version: p.list.Last(tenant).Version, Written: name}, result, nil
+	version := p.list.Last(tenant).Version
+	result.OnlyPinned = version == 0 && p.settings.Rules.Pins[tenant] != ""
+	return hold{Tenant: tenant, Version: version, Written: name}, result, nil
 }
 
 // addAnswer adds the answer of one balancer to result. place is the tenant's state on this balancer.
@@ -173,7 +175,7 @@ func (k *Keeper) answerFromLists(id core.PoolID, h hold) (holdAnswer, []poolHold
 		return noAnswer("is reloading"), nil
 	}
 	own := k.own(p)
-	answer := holdAnswer{Place: new(own.PlaceOf(h.Tenant)), Doubt: p.doubt(own, h), Problem: p.list.HoldProblem(h.Tenant, h.Version)}
+	answer := holdAnswer{Place: new(own.PlaceOf(h.Tenant)), Doubt: cmp.Or(p.doubt(own, h), k.doubtOfOtherPools(p, h)), Problem: p.list.HoldProblem(h.Tenant, h.Version)}
 	if answer.Problem != "" {
 		if why := p.whyNoNewLines(); why != "" {
 			answer.Problem = "reads no new lines, because " + why
@@ -200,6 +202,9 @@ func (p *pool) doubt(own tenants.Own, h hold) string {
 	if why := p.whyNoNewLines(); why != "" {
 		return "reads no new lines, because " + why
 	}
+	if p.reader == nil {
+		return "is reading its file again"
+	}
 	if _, isUnfinished := p.reader.Unfinished(); isUnfinished {
 		return "has a file whose last line has no line break"
 	}
@@ -209,6 +214,22 @@ func (p *pool) doubt(own tenants.Own, h hold) string {
 	for _, member := range slices.Sorted(maps.Keys(p.Peers)) {
 		if p.Peers[member].Disputes(own, h.Tenant) {
 			return fmt.Sprintf("lacks lines for it that %s has or had", member)
+		}
+	}
+	return ""
+}
+
+// doubtOfOtherPools is like doubt, for the pools that read the same file as p. One script cannot move a tenant that they place
+// or spell differently, and the last line would give it one node in all of them.
+func (k *Keeper) doubtOfOtherPools(p *pool, h hold) string {
+	for _, id := range slices.Sorted(maps.Keys(k.pools)) {
+		other := k.pools[id]
+		switch {
+		case other == p || !other.sharesFileWith(p):
+		case !other.isLevelWith(p):
+			return fmt.Sprintf("has not read the same lines in the pools %s and %s", p.id, id)
+		case other.list.Mark() != p.list.Mark() || k.own(other).PlaceOf(h.Tenant) != k.own(p).PlaceOf(h.Tenant):
+			return fmt.Sprintf("places or spells the tenants of one file differently in the pools %s and %s", p.id, id)
 		}
 	}
 	return ""
