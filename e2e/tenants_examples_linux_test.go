@@ -168,12 +168,13 @@ func TestRegistryCopyTakesAnEmptyTenantButNoPathOrMissingRegistry(t *testing.T) 
 	program(t, "rsync")
 	f := registryFolders(t.TempDir())
 	for _, shard := range []string{"a", "b"} {
-		os.Mkdir(filepath.Join(string(f), shard), 0o700)
+		os.MkdirAll(f.path(shard), 0o700)
 	}
+	os.Mkdir(filepath.Join(string(f), "unmounted"), 0o700)
 	if code := f.copy(t, "acme", "a", "b"); code != 0 || f.push("a", "acme", "x") || !f.push("b", "acme", "x") {
 		t.Errorf("the copy of an empty tenant exits with %d; want 0, and that only the new registry takes pushes", code)
 	}
-	for _, move := range [][3]string{{"..", "b", "a"}, {"acme/web", "b", "a"}, {"acme", "b", "c"}, {"acme", "c", "b"}} {
+	for _, move := range [][3]string{{"..", "b", "a"}, {"acme/web", "b", "a"}, {"acme", "b", "c"}, {"acme", "c", "b"}, {"acme", "unmounted", "b"}, {"acme", "b", "unmounted"}} {
 		if code := f.copy(t, move[0], move[1], move[2]); code == 0 || !f.has("b", "acme", "x") {
 			t.Errorf("the copy %q exits with %d; want a failure that changes nothing", move, code)
 		}
