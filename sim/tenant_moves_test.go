@@ -38,12 +38,16 @@ func TestTenantMoves(t *testing.T) {
 		total.excused += h.excused
 		total.byCommand += h.byCommand
 		total.removals += h.removals
+		total.confirmations += h.confirmations
 		total.lateLines += h.lateLines
 		total.shortenings += h.shortenings
 	}
 	t.Logf("%d histories had %+v", *seeds, total)
 	n := int(*seeds)
 	hasEnough := min(total.moves, total.byCommand, total.writes/100) >= n && min(total.removals, total.lateLines, total.shortenings) >= n/20
+	if n >= defaultSeeds && total.confirmations > total.shortenings/4 {
+		t.Error("too many shortenings have needed a further confirmation")
+	}
 	if n >= defaultSeeds && !hasEnough {
 		t.Error("the histories have too few moves or writes to show anything")
 	}
@@ -51,6 +55,7 @@ func TestTenantMoves(t *testing.T) {
 
 type moveCounts struct {
 	moves, byCommand, removals, shortenings int
+	confirmations                           int // further ones, which a shortening has needed
 	lateLines                               int // for a hold that had ended, while another one applied
 	writes                                  int
 	excused                                 int // misplaced writes of excused balancers
@@ -88,6 +93,7 @@ type movingTenant struct {
 	lastHold int            // that of the last hold for which wait-held has succeeded
 	// version is that of a run of wait-held, and confirmed has the balancers that have answered it. It is nil between runs.
 	version   int
+	unnamed   tenants.Mark
 	confirmed map[*listBalancer]bool
 }
 
@@ -331,6 +337,7 @@ func (h *moveHistory) operate(t *movingTenant, b *listBalancer) {
 		h.append(t, t.data, "")
 	case t.confirmed == nil && b.isUp() && b.latest().read >= t.hold: // the operator appends the line here first
 		t.version = b.latest().list.Last(t.name).Version
+		t.unnamed = b.latest().list.UnnamedHold(t.name)
 		t.confirmed = map[*listBalancer]bool{}
 	case t.confirmed != nil:
 		h.askForHold(t, b)
@@ -339,7 +346,7 @@ func (h *moveHistory) operate(t *movingTenant, b *listBalancer) {
 
 // askForHold gets the answer of one balancer. Anything may happen between two answers.
 func (h *moveHistory) askForHold(t *movingTenant, b *listBalancer) {
-	if !h.confirmsHold(t, b, t.version) {
+	if !b.isUp() || b.latest().list.UnnamedHold(t.name) != t.unnamed || !h.confirmsHold(t, b, t.version) {
 		return
 	}
 	t.confirmed[b] = true
@@ -355,8 +362,8 @@ func (h *moveHistory) confirmsHold(t *movingTenant, b *listBalancer, version int
 		return false
 	}
 	for _, p := range b.processes {
-		if p != b.latest() {
-			p.peer("").Claim(h.own(p), t.name, core.Claim{Node: core.HeldNode, Version: version})
+		if p != b.latest() && !p.peer("").Obey(h.own(p), t.name, version, p.short == b.short) {
+			return false
 		}
 		if slices.ContainsFunc(p.open, func(c tenantConn) bool { return c.tenant == t }) {
 			return false
@@ -518,7 +525,7 @@ func (h *moveHistory) closeMisplaced(b *listBalancer) {
 }
 
 // checkRecovery ends all holds and delivers all lines. Every process that follows the file must then serve every tenant. That may
-// need a further confirmation only if a peer was replaced with a shortened file before all its former lines could be fetched.
+// need a further confirmation only after a shortening, because a peer that is replaced can look as if it had lost lines.
 func (h *moveHistory) checkRecovery() {
 	for _, t := range h.tenants {
 		if place := h.placeOf(t); place.IsHeld {
@@ -545,7 +552,8 @@ func (h *moveHistory) checkRecovery() {
 					h.gossip(b, other)
 				}
 			}
-			if b.latest().lacksLinesOfAPeer() {
+			if len(b.latest().peers) > 0 {
+				h.confirmations++
 				h.confirm(b)
 			}
 		}
@@ -553,15 +561,6 @@ func (h *moveHistory) checkRecovery() {
 			h.checkServes(b, p)
 		}
 	}
-}
-
-func (p *listProcess) lacksLinesOfAPeer() bool {
-	for _, peer := range p.peers {
-		if peer.Fetched != peer.Longest.Mark && peer.Longest != peer.Summary {
-			return true
-		}
-	}
-	return false
 }
 
 func (h *moveHistory) checkServes(b *listBalancer, p *listProcess) {

@@ -159,3 +159,14 @@ func TestRequestFindsItsTenantWithoutAllocating(t *testing.T) {
 		}
 	}
 }
+
+func TestOlderProcessObeysAHoldFromAShortenedFile(t *testing.T) {
+	own := listOf("x,a x,held x,b")
+	var p Peer
+	if p.Obey(own, "x", 2, true) {
+		t.Error("a list that follows the file confirms a hold that it has ended")
+	}
+	if !p.Obey(own, "x", 2, false) || !p.Disputes(own, "x") {
+		t.Errorf("a list that no longer follows the file has the claims %v, want one that holds the tenant", p.Claims)
+	}
+}

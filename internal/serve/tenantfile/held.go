@@ -27,9 +27,10 @@ const newerProcess core.MemberID = ""
 
 // hold identifies the line that holds a tenant, or else the tenant's last line.
 type hold struct {
-	Tenant  string `json:"tenant"`
-	Version int    `json:"version"`           // see core.Claim
-	Written string `json:"written,omitempty"` // the tenant's name in the file, which other pools may spell differently
+	Tenant  string       `json:"tenant"`
+	Version int          `json:"version"`           // see core.Claim
+	Written string       `json:"written,omitempty"` // the tenant's name in the file, which other pools may spell differently
+	Unnamed tenants.Mark `json:"unnamed,omitzero"`  // see List.UnnamedHold
 }
 
 // holdAnswer is the answer to a question about a hold. Any other JSON is no confirmation.
@@ -92,7 +93,7 @@ func (k *Keeper) lastLineOf(id core.PoolID, name string) (hold, api.TenantHold, 
 	result := api.TenantHold{Tenant: tenant, Column: p.settings.column(tenant), Obstacles: []string{}, Doubts: []string{}}
 	version := p.list.Last(tenant).Version
 	result.OnlyPinned = version == 0 && p.settings.Rules.Pins[tenant] != ""
-	return hold{Tenant: tenant, Version: version, Written: name}, result, nil
+	return hold{Tenant: tenant, Version: version, Written: name, Unnamed: p.list.UnnamedHold(tenant)}, result, nil
 }
 
 // addAnswer adds the answer of one balancer to result. place is the tenant's state on this balancer.
@@ -176,6 +177,9 @@ func (k *Keeper) answerFromLists(id core.PoolID, h hold) (holdAnswer, []poolHold
 	}
 	own := k.own(p)
 	answer := holdAnswer{Place: new(own.PlaceOf(h.Tenant)), Doubt: cmp.Or(p.doubt(own, h), k.doubtOfOtherPools(p, h)), Problem: p.list.HoldProblem(h.Tenant, h.Version)}
+	if answer.Problem == "" && h.Unnamed != (tenants.Mark{}) && h.Unnamed != p.list.UnnamedHold(h.Tenant) {
+		answer.Problem = "has other lines before that hold"
+	}
 	if answer.Problem != "" {
 		if why := p.whyNoNewLines(); why != "" {
 			answer.Problem = "reads no new lines, because " + why
@@ -281,8 +285,9 @@ func (k *Keeper) obeyHold(id core.PoolID, h hold) bool {
 	case p == nil:
 		return k.o.Snapshot.Load().Pool(id) == nil
 	case p.list != nil:
-		p.peer(newerProcess).Claim(k.own(p), h.Tenant, core.Claim{Node: core.HeldNode, Version: h.Version})
+		isHeld := p.peer(newerProcess).Obey(k.own(p), h.Tenant, h.Version, p.fault == "")
 		k.apply(p, mono.Now())
+		return isHeld
 	}
 	return true
 }
