@@ -45,7 +45,7 @@ func checkPoolOfData(t *testing.T, c *chromium) {
 	p.await(`!/came home|warm/i.test(document.body.innerText)`)
 
 	m.addLines(t, "acme,held\n")
-	p.awaitText("#held", `^acme, for \d+ s`)
+	p.awaitText("#held", `^acme on n1, for \d+ s`)
 	p.awaitText("#headline", "^1 tenant is held")
 	p.checkLooks("tenants")
 	if out := m.must(t, "top"); !strings.Contains(out, "1 held: acme") || !strings.Contains(out, "TENANTS") || strings.Contains(out, "came home") {

@@ -2,8 +2,9 @@ package core
 
 import "time"
 
-// TenantsStatus describes a pool's tenants file, and how it compares with those of the other balancers.
-type TenantsStatus struct {
+// DirectoryStatus describes a pool's tenants file, and how it compares with those of the other balancers.
+// It and DirectoryPeer have the names of their schemas in the released API.
+type DirectoryStatus struct {
 	File     string         `json:"file,omitempty"` // "" if only other balancers have one
 	Entries  int            `json:"entries"`        // the valid lines
 	ByNode   map[NodeID]int `json:"tenants"`        // their number on each node; held tenants count for the node with their data
@@ -20,7 +21,7 @@ type TenantsStatus struct {
 	// Ignored describes the last few lines that were ignored within the past hour.
 	Ignored []string `json:"ignored,omitempty"`
 	// Peers has the balancers whose files have lines that this one lacks.
-	Peers []TenantsPeer `json:"peers,omitempty"`
+	Peers []DirectoryPeer `json:"peers,omitempty"`
 }
 
 // HeldTenant is a tenant whose last line is a hold.
@@ -31,8 +32,8 @@ type HeldTenant struct {
 	Since time.Time `json:"since"`          // when this process read the line
 }
 
-// TenantsPeer compares another balancer's tenants file with this balancer's.
-type TenantsPeer struct {
+// DirectoryPeer compares another balancer's tenants file with this balancer's.
+type DirectoryPeer struct {
 	Member  MemberID  `json:"member"`
 	Since   time.Time `json:"since"`
 	Entries int       `json:"entries"`

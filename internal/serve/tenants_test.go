@@ -34,6 +34,9 @@ func TestShortenedFileCannotUndoAMove(t *testing.T) {
 	}
 	lb.wantResponse("/t/acme", "b /t/acme")
 	rewrite("acme,held\nacme,b\n")
+	if r := lb.Remap(t.Context(), true); !r.OK || !strings.Contains(fmt.Sprint(r.Changes), `"zeta" on a is no longer listed`) {
+		t.Errorf("the dry run does not name the tenant that loses its line: %+v", r)
+	}
 	if r := lb.Remap(t.Context(), false); !r.OK {
 		t.Errorf("--remap has refused a move with its hold: %+v", r)
 	}
@@ -112,6 +115,7 @@ func TestStoredPinCannotUndoAMove(t *testing.T) {
 	if _, err := lb.Change(t.Context(), core.RemovePin{Pool: "tenants", Key: "acme"}, nil); err != nil {
 		t.Fatal(err)
 	}
+	lb.Remap(t.Context(), true) // names the tenant
 	if r := lb.Remap(t.Context(), false); !r.OK {
 		t.Fatalf("--remap has failed without the stored pin: %+v", r.Errors)
 	}

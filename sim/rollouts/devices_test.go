@@ -226,7 +226,7 @@ func TestDevices(t *testing.T) {
 		t.Skip("simulates a million devices")
 	}
 	t.Run("join, drain and crash", func(t *testing.T) {
-		f := newFleet(t, "{ rate: 10000/s, grace: 0s }")
+		f := newFleet(t, "{ when: needed, rate: 10000/s, grace: 0s }")
 		began := f.now
 		old := f.names()
 		if share := f.join(); share < 0.9 || share > 1.1 {

@@ -73,7 +73,7 @@ func (f *finder) absentNodesOfTenants(p *core.PoolStatus) {
 	}
 }
 
-func (f *finder) otherTenants(p *core.PoolStatus, peer *core.TenantsPeer) {
+func (f *finder) otherTenants(p *core.PoolStatus, peer *core.DirectoryPeer) {
 	effect := "no tenant is refused for that"
 	switch {
 	case peer.BlocksAll:

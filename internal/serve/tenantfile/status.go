@@ -40,9 +40,9 @@ func (k *Keeper) Describe(s *core.Status) {
 	}
 }
 
-func (k *Keeper) describe(p *pool) *core.TenantsStatus {
+func (k *Keeper) describe(p *pool) *core.DirectoryStatus {
 	now, offset := mono.Read()
-	s := &core.TenantsStatus{File: p.settings.Path, ByNode: map[core.NodeID]int{}, MoveWait: p.moveWait, Fault: p.whyNoNewLines(), Refused: p.list == nil}
+	s := &core.DirectoryStatus{File: p.settings.Path, ByNode: map[core.NodeID]int{}, MoveWait: p.moveWait, Fault: p.whyNoNewLines(), Refused: p.list == nil}
 	s.IsStalled = p.fault == "" && p.read.isStalled()
 	if p.list == nil {
 		return s
@@ -70,7 +70,7 @@ func (k *Keeper) describe(p *pool) *core.TenantsStatus {
 		blocksAll := peer.BlocksAll(p.list) && !p.asking[member]
 		isExcused := peer.Excused >= peer.Summary.Mark.Count && peer.Fetched.Count == 0 && len(blocked) == 0
 		if peer.IsAhead(p.list) && !isExcused {
-			s.Peers = append(s.Peers, core.TenantsPeer{Member: member, Since: cmp.Or(p.aheadSince[member], offset.UTC(now)), Entries: peer.Summary.Mark.Count,
+			s.Peers = append(s.Peers, core.DirectoryPeer{Member: member, Since: cmp.Or(p.aheadSince[member], offset.UTC(now)), Entries: peer.Summary.Mark.Count,
 				Differs: peer.Differs, Blocked: firstFew(blocked), BlockedCount: len(blocked), BlocksAll: blocksAll})
 		}
 	}
