@@ -140,7 +140,7 @@ func findOpenTarget(lv *core.ListenerView, restricted *core.Route, entrances []e
 			r.Method = restricted.Match.Methods[0]
 		}
 		rt := route.Match(lv, &r)
-		if rt == nil || route.KeepsOut(rt) || rt.PoolID != restricted.PoolID || rt.Port != restricted.Port {
+		if rt == nil || route.Conceals(rt) || route.IsMarkedPublic(rt) || rt.PoolID != restricted.PoolID || rt.Port != restricted.Port {
 			continue
 		}
 		served := r.Target

@@ -64,7 +64,7 @@ func (h *haproxy) guards(l *core.Listener, matches []haproxyMatch) {
 		if !m.ok {
 			continue
 		}
-		if route.MayRefuse(r) {
+		if route.Restricts(r) {
 			h.WriteString(exemptions.String())
 			exemptions.Reset()
 			h.guard(l, i+1, m)
@@ -140,7 +140,7 @@ func (h *haproxy) selectByRawPath(number int, r *core.Route, m *haproxyMatch) {
 // answer writes the rules by which a selected route responds itself.
 func (h *haproxy) answer(l *core.Listener, number int, r *core.Route) {
 	when := routedTo(number)
-	if hasRoutesBeforeRedirect(l) && !r.NamesListener && route.MayRefuse(r) {
+	if hasRoutesBeforeRedirect(l) && !r.NamesListener && route.Restricts(r) {
 		h.line("\t%s if%s%s", haproxyRedirect(l), when, isClear)
 	}
 	if r.Allow != nil {

@@ -100,7 +100,7 @@ func (n *nginx) route(l *core.Listener, index int) (out nginxRoute) {
 	if out.location != "" && r.Reply == nil && (r.Rewrite != nil || mandatoryHeaders(&r.Headers) != "") {
 		out.guard = n.keepInLocation(r)
 	}
-	if !route.MayRefuse(r) && !hasBasicAuth(r) {
+	if !route.Restricts(r) {
 		return out
 	}
 	exprs, ok := resemblingPaths(&r.Match)
@@ -115,7 +115,7 @@ func (n *nginx) route(l *core.Listener, index int) (out nginxRoute) {
 	if hasBasicAuth(r) {
 		out.guard = n.authGuard(l, r, "$request_uri", exprs) + out.guard
 	}
-	if !route.MayRefuse(r) {
+	if r.Allow == nil && (r.Reply == nil || r.Reply.Status < 400) {
 		return out
 	}
 	b := &writer{notes: n.servers.notes}

@@ -23,7 +23,6 @@ func (all *RuleErrors) stepsAfterRewrites(l *core.Listener) [][]int {
 	steps := route.RestrictionsAfterRewrites(l.Routes)
 	pairs := 0
 	for i, restrictions := range steps {
-		restrictions = slices.DeleteFunc(restrictions, func(j int) bool { return !route.KeepsOut(l.Routes[j]) })
 		pairs += len(restrictions)
 		if pairs > maxRewriteGuards {
 			all.add(l, l.Routes[i], "rewrite", "too many rewrites can lead to restricted paths; rewrite to fixed prefixes, or let Roost serve this listener")
@@ -59,7 +58,7 @@ func (h *haproxy) guardRewritten(l *core.Listener, number int, steps []int, matc
 		when := routedTo(number) + " !{ var(txn.roost_excepted) -m found }" + m.host + m.rest
 		switch {
 		case !m.ok:
-		case route.MayRefuse(r):
+		case route.Restricts(r):
 			status := uint16(403)
 			if r.Reply != nil {
 				status = r.Reply.Status
@@ -96,7 +95,7 @@ func (n *nginx) stepAfterRewrite(l *core.Listener, r *core.Route) string {
 	if hasConditions(&r.Match) && !isClientBlock(r) { // for a restriction, route has reported an error
 		return ""
 	}
-	if !route.KeepsOut(r) {
+	if !route.Restricts(r) {
 		return fmt.Sprintf("\tif (%s ~ \"%s\") { set %[1]s \"\"; }\n", rewrittenTarget, exactPath(&r.Match))
 	}
 	exprs, _ := resemblingPaths(&r.Match)
