@@ -212,6 +212,7 @@ func explainRequests(cfg *core.Config) (string, error) {
 		{Listener: "web", URL: "/asked/m1"},
 		{Listener: "web", URL: "/secure"},
 		{Listener: "web", URL: "/lost"},
+		{Listener: "web", URL: "/lost.json"},
 		{Listener: "web", URL: "/visit"},
 		{Listener: "web", URL: "/login", Fields: []string{"Cookie: sid=1"}},
 		{Listener: "web", URL: "/moved/a/b?c"},

@@ -55,7 +55,7 @@ func (r *routeDraft) read(d *decoder, v value) {
 	d.section(v, d.declareOnce(r, "route", r.settings)...)
 	r.checkCookie(d)
 	r.reportDoubts(d)
-	route.CoverSubtrees(&r.rt)
+	route.ExtendCover(&r.rt)
 }
 
 // settings declares the settings of a route.
@@ -75,7 +75,7 @@ func (r *routeDraft) settings(d *decoder) []setting {
 		r.allow(d),
 		http(r.authSetting(d)),
 		http(setting{name: "respond", kind: "a status, or a block of settings", nested: true, ifWritten: true, read: func(v value) { r.readRespond(d, v) },
-			doc: "A fixed response, in place of a pool. A status of 400 or more covers other spellings of the route's paths as `allow` does, and 401, 403 and 404 also cover the paths below them. With `match.client`, a status of 400 or more also works for `protocol: tcp`, where the connection is closed."}),
+			doc: "A fixed response, in place of a pool. A status of 400 or more covers other spellings of the route's paths as `allow` does, and 401, 403 and 404 also cover a final extension and the paths below them. With `match.client`, a status of 400 or more also works for `protocol: tcp`, where the connection is closed."}),
 		http(setting{name: "redirect", kind: "a path, a URL, or a block of settings", nested: true, ifWritten: true, read: func(v value) { r.readLocation(d, v, r.pathOK) },
 			doc: "A redirect, in place of a pool. It is written like `rewrite`, or as a URL in which `{scheme}` and `{host}` are those of the request. `{scheme}://{host}/` keeps the port too."}),
 		forwarding(http(r.sendTo(d,

@@ -29,7 +29,7 @@ type authDraft struct {
 // that can use {user}.
 func (r *routeDraft) authSetting(d *decoder) setting {
 	return setting{name: "auth", kind: "a block of settings", nested: true, ifWritten: true, read: func(v value) { r.readAuth(d, v) },
-		doc: "Lets only authenticated requests pass; see [Authentication](../guide/authentication.md). Set `users` for basic auth, or `pool` and `path` for forward auth. It applies after `allow` and the rate limits by client. Like `allow`, it covers other spellings of the route's paths, and the paths below them."}
+		doc: "Lets only authenticated requests pass; see [Authentication](../guide/authentication.md). Set `users` for basic auth, or `pool` and `path` for forward auth. It applies after `allow` and the rate limits by client. Like `allow`, it covers other spellings of the route's paths, a final extension, and the paths below them."}
 }
 
 func (r *routeDraft) readAuth(d *decoder, v value) {

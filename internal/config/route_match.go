@@ -32,7 +32,7 @@ func (r *routeDraft) matchSettings(d *decoder) []setting {
 		setting{name: "headers", kind: "values by name", nested: true, ifWritten: true, read: func(v value) {
 			r.http = append(r.http, reference{v, "headers"})
 			d.eachEntry(v, "NAME", core.MaxRouteFields, func(key, v value) { r.readField(d, key, v) })
-		}, doc: "Headers that the request must have, each with exactly this value. An empty value allows any, and `false` means that the header must be absent; quote it to match the word. If a header occurs several times, the first one counts."},
+		}, doc: "Headers that the request must have, each with exactly this value. An empty value allows any, and `false` means that the header must be absent; quote it to match the word. If a header occurs several times, the first one counts, unless it [decides a restriction](../guide/routes.md#restrictions)."},
 		setting{name: "query", kind: "values by name", nested: true, ifWritten: true, read: func(v value) {
 			r.http = append(r.http, reference{v, "query"})
 			d.eachEntry(v, "NAME", maxParams, func(key, v value) { r.readParam(d, key, v) })

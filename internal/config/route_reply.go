@@ -21,7 +21,7 @@ const maxContent = 1 << 20
 
 func (r *routeDraft) allow(d *decoder) setting {
 	return d.someNetworks("allow", &r.rt.Allow, "leave the setting out for all clients, or write respond: 403 for none",
-		"The clients that may use the route. All others get a 403, or are disconnected with `protocol: tcp`; they do not go on to a later route. This also holds for other spellings of the route's paths, such as `//admin` and `/ADMIN`, and for the paths below them. Behind a proxy, set the listener's `trusted_proxies`: if another peer names a public client in a forwarding header, the list must have both addresses. Clients without an address, as on a unix socket, are refused. The default is all clients.")
+		"The clients that may use the route. All others get a 403, or are disconnected with `protocol: tcp`; they do not go on to a later route. This also holds for other spellings of the route's paths, such as `//admin` and `/ADMIN`, for a final extension such as `/admin.json`, and for the paths below them. Behind a proxy, set the listener's `trusted_proxies`: if another peer names a public client in a forwarding header, the list must have both addresses. Clients without an address, as on a unix socket, are refused. The default is all clients.")
 }
 
 func (r *routeDraft) readRewrite(d *decoder, v value, pathOK bool) {
@@ -213,6 +213,7 @@ func mediaType(name, body string) string {
 func deriveFromRoutes(l *core.Listener) {
 	s := &l.Settings
 	s.Restricted = slices.ContainsFunc(l.Routes, route.Restricts)
+	s.Inputs = route.IndexInputs(l.Routes)
 	route.MarkRewrites(l.Routes)
 	route.MarkPathFields(l.Routes, l.Routes)
 	s.RequestIDs = strings.Contains(s.ErrorPage, "{request_id}") || route.UsesSource(&s.Headers, core.FromRequestID) ||

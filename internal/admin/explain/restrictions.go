@@ -24,6 +24,13 @@ func (s *report) noteCovering(rt *core.Route) {
 		s.note("the path lies below one that route %s restricts", rt.Name)
 		return
 	}
+	bare, hasExtension := route.WithoutExtension(r.Path)
+	coversOtherNames := route.Resembles(&rt.Match, bare+"-other") // then the extension is not the reason
+	if hasExtension && route.Resembles(&rt.Match, bare) && !coversOtherNames {
+		s.a.Resembles = s.a.Resembles || rt.Name == s.a.Route
+		s.note("a node could read the path as %s, which route %s restricts; give a public file an earlier route", bare, rt.Name)
+		return
+	}
 	if rt.Name == s.a.Route {
 		s.a.Resembles = true
 		s.note("the path does not match the route as it is written, but a node could read it as one that the route restricts")

@@ -123,6 +123,8 @@ func (s *report) cause() string {
 		return "the key has a percent escape; write decode: true in the key, or decode: false if tenants are stored with escapes"
 	case "key_ambiguous":
 		return "the path has dots or two slashes in a row, so a node could resolve it to that of another tenant"
+	case "value_ambiguous":
+		return s.x.Record.Cause + " decides a restriction or a tenant, but has several values or another spelling, so a node could read it differently"
 	case "layout_changed":
 		return "the balancer has started with a file that may give tenants other nodes; see 'roost status'"
 	case "pool_empty", "pool_full", "owner_unreachable", "layouts_differ":

@@ -54,6 +54,7 @@ func retiredView(v core.ListenerView, now []core.Listener, refs map[core.PoolID]
 			v.Settings.Headers = set.Headers
 			v.Settings.RequestIDs = set.RequestIDs
 			v.Settings.Restricted = set.Restricted
+			v.Settings.Inputs = set.Inputs
 			return v
 		}
 	}

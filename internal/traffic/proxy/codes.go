@@ -13,7 +13,7 @@ func Codes() []string {
 		"proxy_untrusted", "relay_unreachable", "service_starting", "service_unavailable", "tls_hello_invalid", "tls_on_clear_text", "too_many_connections", "too_many_cancels",
 		"lookup_failed", "rate_limited", "too_many_pieces", "upgrade_refused", "websocket_invalid", "http2_malformed", "too_many_streams",
 		"address_forbidden", CodeUnlistedProxy, "path_ambiguous", "path_unsafe", "slash_required", "too_many_requests", "nodes_failed",
-		"key_ambiguous", "key_escaped", "layout_changed", "layouts_differ", "tenant_held", "tenant_unknown", "tenants_unreadable",
+		"key_ambiguous", "key_escaped", "value_ambiguous", "layout_changed", "layouts_differ", "tenant_held", "tenant_unknown", "tenants_unreadable",
 		"json_ambiguous", "json_encoded", "json_invalid", "json_too_complex",
 		"auth_denied", "auth_failed", "auth_timeout", "auth_unavailable", "auth_required", "password_wrong", "passwords_busy", "users_unreadable",
 	}

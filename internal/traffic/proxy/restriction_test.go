@@ -75,6 +75,27 @@ func (w *world) get(target string) LocalReply {
 	return w.accept(lines("GET "+target+" HTTP/1.1", "Host: h"))
 }
 
+func TestComparingInputsAndDecodingSlashesDoNotAllocate(t *testing.T) {
+	if budgettest.Delegate(t) {
+		return
+	}
+	exception := newRoute(t, "/{name}", "")
+	if err := route.AddPattern(&exception.Match, "/{scope}/{name}"); err != nil {
+		t.Fatal(err)
+	}
+	exception.Match.Query = []core.FieldMatch{{Name: "action", Exact: "view"}}
+	w := worldWith(t, exception, withAllow(newRoute(t, "", "")))
+	w.set().Inputs = route.IndexInputs(w.snap.Listeners[0].Routes)
+	for target, want := range map[string]string{"/@a%2Fb?action=view&a=1&a=2": "", "/a?action=view&action=delete": "value_ambiguous"} {
+		if got := w.get(target).Code; got != want {
+			t.Fatalf("GET %s: reply %q, want %q", target, got, want)
+		}
+		if allocs := testing.AllocsPerRun(100, func() { w.x.Accept(w.snap, &w.peer, w.x.head, w.x.text, 1, 1) }); allocs > 0 {
+			t.Errorf("GET %s allocates %v times, want 0", target, allocs)
+		}
+	}
+}
+
 func TestAllowRateAndRespondCoverTheSameSpellings(t *testing.T) {
 	params := regexp.MustCompile(`;[^/]*`)
 	readings := []func(string) string{ // ways in which a node may normalize a path, in any order

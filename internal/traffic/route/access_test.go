@@ -82,6 +82,35 @@ func TestEarlierRouteDoesNotBypassARestriction(t *testing.T) {
 	}
 }
 
+func TestExceptionTakesAnEncodedSlashIfItAlsoMatchesTheDecodedPath(t *testing.T) {
+	byPatterns := routeFor(t, "/{name}", "/{scope}/{name}")
+	byRegexp := &core.Route{}
+	if err := AddRegexp(&byRegexp.Match, `^/@[^/%]+(/|%2F)[^/]+$`); err != nil {
+		t.Fatal(err)
+	}
+	for _, exception := range []*core.Route{byPatterns, byRegexp} {
+		lv := listenerWith(concealing(routeFor(t, "/@acme/secret")), exception, restricted(&core.Route{}))
+		for want, targets := range map[bool]string{
+			true:  `/@acme/ui /@acme%2fui /@acme%2Fu%20i`,
+			false: `/@acme%2Fsecret /@acme/ui/settings /@acme%2Fui/settings /@acme%2Fui%252Fsettings /@acme%2F.. /@acme%2F /@acme%2Fui;x /@acme%2Fui%5Csettings`,
+		} {
+			for target := range strings.FieldsSeq(targets) {
+				r := request("GET", "h", target, nil)
+				r.Scratch = &core.Scratch{Text: func(b []byte) string { return string(b) }}
+				if got := Match(lv, r) == exception; got != want {
+					t.Errorf("exception %s takes %s: %t, want %t", exception.Match.Paths[0].Text, target, got, want)
+				}
+			}
+		}
+	}
+	for _, exception := range []*core.Route{routeFor(t, "/{name}"), routeFor(t, "/{name}", "/{scope}/{name}")} {
+		exception.Rewrite, _ = ParseRewrite("/packages/{name}", &exception.Match)
+		if Match(listenerWith(exception, restricted(&core.Route{})), request("GET", "h", "/ui%2Fsettings", nil)) == exception {
+			t.Errorf("exception %s rewrites /ui%%2Fsettings, want it refused", exception.Name)
+		}
+	}
+}
+
 // The test models a node that applies any of the usual path normalizations, in any order.
 func TestPathNormalizationDoesNotBypassARestriction(t *testing.T) {
 	params := regexp.MustCompile(`;[^/]*`)

@@ -51,32 +51,42 @@ func IsAmbiguous(own, guard *core.Route, r *core.Request) bool {
 	return onlyResembles(&guard.Match, r.Path)
 }
 
-// onlyResembles reports whether path resembles a pattern of m, but neither matches one nor lies below it.
-// It ignores a final slash,
-// repeated slashes, and parameters without escapes. An escaped slash ends a parameter only on some nodes.
+// onlyResembles reports whether path resembles a pattern of m, but is neither one of its pages nor below one. It ignores a
+// final extension, repeated slashes, and parameters without escapes. An escaped slash ends a parameter only on some nodes.
 func onlyResembles(m *core.Match, written string) bool {
 	path := written
 	if _, suffix, _ := strings.Cut(path, ";"); AsWritten.Next(path) == cleaned && !strings.Contains(suffix, "%") {
 		path = string(cleaned.Append(nil, path))
 	}
+	if isAtOrBelow(m, path) {
+		return false
+	}
+	if bare, ok := WithoutExtension(path); ok && !strings.ContainsAny(path[len(bare):], "%;") && isAtOrBelow(m, bare) {
+		return false
+	}
+	return resemblesAny(m.Paths, written, classify(written))
+}
+
+// isAtOrBelow reports whether a normalized path matches a pattern of m, with or without a final slash, or lies below one.
+func isAtOrBelow(m *core.Match, path string) bool {
 	var captures [core.MaxCaptures]string
 	for i := range m.Paths {
 		p := &m.Paths[i]
 		if matchesSubtree(p, path) {
-			return false
+			return true
 		}
 		if re := p.Regexp; re != nil {
 			if acceptsWithSlash(re, statesAfter(re, path)) || MatchesRegexp(re, strings.TrimSuffix(path, "/")) {
-				return false
+				return true
 			}
 			continue
 		}
 		if matchesPath(p.Segments, path, &captures) || matchesPath(p.Segments, strings.TrimSuffix(path, "/"), &captures) ||
 			path == strings.TrimSuffix(p.Text, "/") {
-			return false
+			return true
 		}
 	}
-	return resemblesAny(m.Paths, written, classify(written))
+	return false
 }
 
 // GuardsRewritten reports whether a service must also admit the path to which own rewrites r. The service must

@@ -55,6 +55,38 @@ func splitOf(capture string, following []core.Segment) captureSplit {
 	return splitInPlace
 }
 
+// matchesDecoded reports whether the route of r also matches the path with a slash for each %2F, and nodes can find no
+// further reading. The client could then send that path as well. The path must have no dot segment.
+func matchesDecoded(rt *core.Route, r *core.Request) bool {
+	if rt.Rewrite != nil || !strings.Contains(r.Path, "%2F") { // a rewrite may treat the two paths differently
+		return false
+	}
+	for part := range strings.SplitSeq(r.Path, "%2F") {
+		for name := range strings.SplitSeq(part, "/") {
+			if firstName(name) != name {
+				return false
+			}
+		}
+	}
+	decoded := *r
+	decoded.Path = decodeSlashes(r.Path, r.Scratch)
+	return !strings.Contains(decoded.Path, "//") && matchesPaths(&rt.Match, withAllPatterns(0, rt), &decoded)
+}
+
+// decodeSlashes replaces each %2F in path. The result lies behind the text in scratch, which may hold path itself.
+func decodeSlashes(path string, scratch *core.Scratch) string {
+	if scratch == nil || scratch.Text == nil {
+		return strings.ReplaceAll(path, "%2F", "/")
+	}
+	start := len(scratch.Bytes)
+	text := scratch.Bytes
+	for part := range strings.SplitSeq(path, "%2F") {
+		text = append(append(text, part...), '/')
+	}
+	scratch.Bytes = text[:start]
+	return scratch.Text(text[start : len(text)-1])
+}
+
 func firstName(text string) string { return (&splitter[string]{rest: text}).next() }
 
 // hasDecoded reports whether text has a byte for which f holds, however that is encoded.

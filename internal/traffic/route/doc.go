@@ -6,8 +6,9 @@
 //
 // The same route and request yield the same key on every balancer and at any time, except for the
 // time claims in a JWT. Matching and key extraction take no locks and retain no memory. They
-// allocate only in four bounded cases: normalizing a path, looking up a path that resembles dozens of
-// patterns, returning a regular expression's result, and verifying the signature of a new JWT.
+// allocate only in five bounded cases: normalizing a path, looking up a path that resembles dozens of
+// patterns, comparing many inputs of one request, returning a regular expression's result, and
+// verifying the signature of a new JWT.
 //
 // Paths are matched and used as keys in a normal form of the raw target. Percent-encoded unreserved
 // octets (RFC 3986, 2.3) are decoded, the hex digits of all other escapes become upper case, and a

@@ -35,7 +35,7 @@ func randomPath(random *rand.Rand) string {
 		separator := "/"
 		name := oneOf(random, "a", "a", "b", "b", "c", "x")
 		if unusual && random.IntN(2) == 0 {
-			name = oneOf(random, "A", "", "a.", "a%20", "b%C2", "a%A0", "...", "..", ".", "%252e", "%61", "%2561", "%C3%A9", "é", "a;b", ";", "%")
+			name = oneOf(random, "A", "", "a.", "a%20", "b%C2", "a%A0", "...", "..", ".", "%252e", "%61", "%2561", "%C3%A9", "é", "a;b", ";", "%", "a.x", "b%2Ex.", "a.b.c", "c..x")
 		}
 		if unusual && i > 0 && random.IntN(3) == 0 {
 			separator = oneOf(random, "//", "%2F", "%252F", `\`, ";", "%3F", "%00")
@@ -73,6 +73,9 @@ func randomRoute(t *testing.T, random *rand.Rand) *core.Route {
 		rt.PoolID = ""
 		rt.Rewrite = nil
 		rt.Reply = &core.Reply{Status: oneOf[uint16](random, 200, 410, 410)}
+	}
+	if random.IntN(2) == 0 {
+		ExtendCover(rt)
 	}
 	return rt
 }
@@ -132,7 +135,11 @@ func TestPathIndexFindsEveryMatchingOrResemblingPattern(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 1))
 		routes := []*core.Route{routeFor(t, strings.Repeat("/(a|b|c|x)", 5))} // exceeds extraSteps
 		for range 200 {
-			routes = append(routes, routeFor(t, randomPattern(random)))
+			rt := routeFor(t, randomPattern(random))
+			if random.IntN(2) == 0 {
+				coverExtension(rt.Match.Paths[0].Segments)
+			}
+			routes = append(routes, rt)
 		}
 		x := indexPaths(routes)
 		for range 200 {

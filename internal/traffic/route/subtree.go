@@ -9,14 +9,15 @@ import (
 	"roost/internal/core"
 )
 
-// CoverSubtrees sets Subtree for those patterns of rt that need it. A route for some clients gets it too,
+// ExtendCover sets Subtree and CoversExtension for those patterns of rt that need them. A route for some clients gets them too,
 // so that it exempts them from all that a later route with the same patterns covers.
-func CoverSubtrees(rt *core.Route) {
+func ExtendCover(rt *core.Route) {
 	mayExempt := rt.Match.Clients != nil && !Restricts(rt)
 	if !Conceals(rt) && !mayExempt {
 		return
 	}
 	for i := range rt.Match.Paths {
+		coverExtension(rt.Match.Paths[i].Segments)
 		rt.Match.Paths[i].Subtree = subtreeOf(&rt.Match.Paths[i])
 	}
 }

@@ -27,7 +27,7 @@ func TestRouteThatKeepsClientsOutCoversThePathsBelow(t *testing.T) {
 			if err := add(&rt.Match, text); err != nil {
 				t.Fatal(err)
 			}
-			CoverSubtrees(restricted(rt))
+			ExtendCover(restricted(rt))
 			lv := listenerWith(rt)
 			if indexed {
 				lv.ByPath = indexPaths(lv.Routes)
@@ -46,7 +46,7 @@ func TestRouteThatKeepsClientsOutCoversThePathsBelow(t *testing.T) {
 func TestPathBelowAForwardAuthRouteIsNotAmbiguous(t *testing.T) {
 	guard := routeFor(t, "/admin")
 	guard.Auth = &core.Auth{PoolID: "login"}
-	CoverSubtrees(guard)
+	ExtendCover(guard)
 	lv := listenerWith(guard)
 	for target, want := range map[string]bool{"/admin/users": false, "/ADMIN/users": true} {
 		r := request("GET", "h", target, nil)
@@ -60,7 +60,7 @@ func TestPathBelowAForwardAuthRouteIsNotAmbiguous(t *testing.T) {
 func TestRateLimitDoesNotCoverThePathsBelow(t *testing.T) {
 	rt := routeFor(t, "/login")
 	rt.Rates = []core.Rate{{Count: 1}}
-	CoverSubtrees(rt)
+	ExtendCover(rt)
 	r := request("GET", "h", "/login/logo.png", nil)
 	if Match(listenerWith(rt), r); r.Covered {
 		t.Error("the limit of /login covers /login/logo.png, want it not to")
@@ -103,7 +103,7 @@ func TestOnlyResponsesThatDenyAccessCoverThePathsBelow(t *testing.T) {
 	for status, want := range map[uint16]string{401: "/blog", 403: "/blog", 404: "/blog", 400: "last", 405: "last", 410: "last", 503: "last"} {
 		rt := routeFor(t, "/blog")
 		rt.Reply = &core.Reply{Status: status}
-		CoverSubtrees(rt)
+		ExtendCover(rt)
 		if got := Match(listenerWith(rt), request("GET", "h", "/blog/post", nil)).Name; got != want {
 			t.Errorf("with status %d for /blog: Match(/blog/post) = route %s, want %s", status, got, want)
 		}
@@ -113,7 +113,7 @@ func TestOnlyResponsesThatDenyAccessCoverThePathsBelow(t *testing.T) {
 func TestExceptionOpensThePathsBelowAndKeepsTheListingClosed(t *testing.T) {
 	listing := routeFor(t, "/x")
 	listing.Reply = &core.Reply{Status: 403}
-	CoverSubtrees(listing)
+	ExtendCover(listing)
 	lv := listenerWith(routeFor(t, "/x/{name}/*"), listing)
 	for target, want := range map[string]string{"/x": "/x", "/x/": "/x", "/x//": "/x", "/x/%2F/": "/x", "/x/;a": "/x",
 		"/x/a": "/x/{name}/*", "/x/a/b": "/x/{name}/*", "/x/a%2Fb": "/x/{name}/*", "/x/a;v=1": "/x/{name}/*"} {
