@@ -66,6 +66,13 @@ func ruleRequests() []ruleRequest {
 		{target: "/admin/public/a%20b", want: "200"},
 		{target: "/administrator?/admin", want: "200"},
 		{target: "/x/admin", want: "200"},
+		{target: "/t/a/users.json", want: "403"},
+		{target: "/t/a/users.json", from: unlisted, want: "200"},
+		{target: "/t/a/users.min.js", want: "200"},
+		{target: "/t/a/users.d/x", want: "200"},
+		{target: "/acme/secret.txt?a.b", want: "404"},
+		{target: "/push/admin.json", want: "403"},
+		{target: "/gone.html", want: "200"},
 		{target: "/files/100%25;v=1", want: "200"},
 		{target: "/t/a/users", want: "403"},
 		{target: "/t/a/rooms", want: "200"},
@@ -212,7 +219,8 @@ func TestRenderedHAProxyMatchesQueriesAndConvertsKeys(t *testing.T) {
 listeners: { web: { address: %q } }
 routes:
   - { match: { query: { mode: debug } }, respond: 403 }
-  - { match: { methods: DELETE }, allow: 10.0.0.0/8 }
+  - { match: { methods: [ POST, DELETE ] }, allow: 10.0.0.0/8 }
+  - { match: { path: /staff, headers: { X-Role: admin }, query: { sub_page: "" } }, respond: 403 }
   - { match: { path: /inner, client: 127.0.0.0/8 }, respond: 202 }
   - { match: { path: /sync, query: { since: false }, headers: { X-Old: false } }, respond: 204 }
   - { match: { path: "/p/{pad}" }, key: { from: "{pad}", decode: true, lower: true } }
@@ -220,7 +228,11 @@ routes:
 pools: { pads: { keeps: sessions, nodes: [ "%s" ] } }
 `, addresses[0], strings.Join(nodes, `", "`)))
 	for _, q := range []ruleRequest{
-		{target: "/?a&%6Dode=d%65bug", want: "403"}, {target: "/?mode=debugger", want: "200"}, {target: "/?mode&mode=debug", want: "200"},
+		{target: "/?a&%6Dode=d%65bug", want: "403"}, {target: "/?mode=debugger", want: "200"}, {target: "/?mode&mode=debug", want: "400"},
+		{target: "/?mode=a&MODE=debug", want: "400"}, {target: "/?+mode[]=debug", want: "400"}, {target: "/?a;mode=debug", want: "400"}, {target: "/?a=1&a=2", want: "200"},
+		{target: "/staff?sub_page&sub_page=2", fields: "X-Role: admin", want: "403"}, {target: "/staff?sub.page", fields: "X-Role: admin", want: "400"},
+		{target: "/staff", fields: "X-Role: user\nX-Role: admin", want: "400"}, {target: "/staff", fields: "X_Role: admin", want: "400"},
+		{target: "/staff", fields: "X-Role: user", want: "200"}, {target: "/?sub.page", fields: "X-Role: user\nX-Role: admin", want: "200"},
 		{target: "/?amode=debug", want: "200"}, {target: "/sync", want: "204"}, {target: "/sync?a=since", want: "204"},
 		{target: "/sync?a&since", want: "200"}, {target: "/sync", fields: "X-Old: 1", want: "200"},
 		{method: "DELETE", target: "/", want: "403"}, {method: "delete", target: "/", want: "403"},
@@ -243,7 +255,7 @@ func TestRenderAndCheckFailForARestrictionThatWouldBeDropped(t *testing.T) {
 	t.Parallel()
 	const conf = `
 routes:
-  - { name: writes, match: { methods: PUT }, allow: 10.0.0.0/8 }
+  - { name: writes, match: { methods: [ POST, PUT ] }, allow: 10.0.0.0/8 }
   - {}
 pools: { app: { nodes: [ "127.0.0.1:9" ] } }
 `

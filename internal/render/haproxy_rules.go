@@ -58,23 +58,27 @@ func (h *haproxy) rejectAmbiguous() {
 // its path. They precede the routing, which sees only the decoded path. matches holds the conditions
 // of each route.
 func (h *haproxy) guards(l *core.Listener, matches []haproxyMatch) {
-	var exemptions strings.Builder // written only if a guard follows
+	last := -1
 	for i, r := range l.Routes {
+		if matches[i].ok && route.Restricts(r) {
+			last = i
+		}
+	}
+	for i, r := range l.Routes[:last+1] {
 		m := &matches[i]
 		if !m.ok {
 			continue
 		}
+		h.rejectAmbiguousInputs(r, m)
 		if route.Restricts(r) {
-			h.WriteString(exemptions.String())
-			exemptions.Reset()
 			h.guard(l, i+1, m)
 		}
-		if !readsForwardingField(r) {
+		if i < last && !readsForwardingField(r) {
 			exact := ""
 			if expr := exactPath(&r.Match); expr != "" {
 				exact = " { path -m reg '" + expr + "' }"
 			}
-			exemptions.WriteString("\thttp-request set-var(txn.roost_exempt) int(1) if" + notExempt + m.scheme + m.host + m.path + m.rest + exact + "\n")
+			h.line("\thttp-request set-var(txn.roost_exempt) int(1) if%s", notExempt+m.scheme+m.host+m.path+m.rest+exact)
 		}
 	}
 }

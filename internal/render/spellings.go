@@ -23,7 +23,10 @@ const (
 	pathEnd    = `(?:[?]|$)`
 	segmentEnd = `(?=[?]|$|` + boundary + `)`
 	padding    = `(?:[.\x00-\x20\x85\xa0]|` + escape + `(?:2e|0[1-9a-f]|1[0-9a-f]|20|85|a0))*+`
-	dotSegment = separator + `(?:[.]|` + escape + `2e){1,2}` + segmentEnd
+	dot        = `(?:[.]|` + escape + `2e)`
+	dotSegment = separator + dot + `{1,2}` + segmentEnd
+	// extension matches padding with a dot, and the text up to the next dot or the end of the segment.
+	extension = `(?=(?:[\x00-\x20\x85\xa0]|` + escape + `(?:[01][0-9a-f]|20|85|a0))*+` + dot + `)` + padding + `(?:(?!` + boundary + `)[^.?])++`
 	// leadingHost matches what a node that parses the target as a relative URL takes for a host.
 	leadingHost = `(?:[/\x5c]{2,}+[^/\x5c?\x23]*+)?`
 	// nestedEscape matches an escape whose hex digits are encoded too. It could stand for anything.
@@ -59,9 +62,14 @@ func resemblingPaths(m *core.Match) (exprs []string, ok bool) {
 			for _, name := range alternatives(s) {
 				names = append(names, encodings(strings.TrimRight(name, "."), escape, true))
 			}
-			name := "(?:" + strings.Join(names, "|") + ")" + padding
-			byPosition += separator + "++" + name
-			inOrder += "(?>[^?]*?" + boundary + name + segmentEnd + ")"
+			name := "(?:" + strings.Join(names, "|") + ")"
+			atEnd, anywhere := "", ""
+			if s.CoversExtension {
+				atEnd = "(?:" + extension + "(?=" + padding + separator + "*+" + pathEnd + "))?"
+				anywhere = "(?:" + extension + ")?"
+			}
+			byPosition += separator + "++" + name + atEnd + padding
+			inOrder += "(?>[^?]*?" + boundary + name + anywhere + padding + segmentEnd + ")"
 		}
 	}
 	exprs = []string{"(?i:" + leadingHost + byPosition + end + ")", "(?i:[^?]*?" + nestedEscape + "|(?=[^?]*?(?:" + ambiguous + "))" + inOrder + ")"}
