@@ -4,6 +4,7 @@ package config
 // describes paths by regular expressions of its own, and reads requests as lenient servers do.
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"net/url"
@@ -15,6 +16,7 @@ import (
 
 	"roost/internal/core"
 	"roost/internal/testkit/seedtest"
+	"roost/internal/traffic/protocol/h1"
 	"roost/internal/traffic/route"
 )
 
@@ -48,6 +50,7 @@ func modelPaths() (all []*modelPath) {
 type modelRoute struct {
 	path                 *modelPath
 	host, method, header string
+	param                string // a name and its value, such as action=view
 	pool, rule           string // pool is "" for a fixed response; rule is "" for an open route
 	rewrites             bool   // removes the prefix /x
 }
@@ -55,7 +58,8 @@ type modelRoute struct {
 func randomModelRoute(random *rand.Rand, paths []*modelPath) modelRoute {
 	oneOf := func(choices ...string) string { return choices[random.IntN(len(choices))] }
 	r := modelRoute{path: paths[random.IntN(len(paths))], host: oneOf("", "", "", "a.test"), method: oneOf("", "", "", "", "GET", "DELETE"),
-		header: oneOf("", "", "", "", "", "X-Canary"), pool: oneOf("app", "app", "app", "other"),
+		header: oneOf("", "", "", "", "", "", "", "X-Canary", "X-Token"),
+		param:  oneOf("", "", "", "", "", "", "action=view", "action=delete", "author=ann"), pool: oneOf("app", "app", "app", "other"),
 		rule: oneOf("", "", "", "allow: 10.0.0.0/8", "auth: { pool: login, path: /check }", "respond: 404")}
 	if random.IntN(4) == 0 {
 		r.path = paths[0]
@@ -77,19 +81,75 @@ func (r modelRoute) String() string {
 		}
 		return fmt.Sprintf(format, value)
 	}
-	match := join(r.path.yaml, setting("host: %s", r.host), setting("methods: %s", r.method), setting("headers: { %s: '1' }", r.header))
+	match := join(r.path.yaml, setting("host: %s", r.host), setting("methods: %s", r.method), setting("headers: { %s: '1' }", r.header),
+		setting("query: { %s }", strings.Replace(r.param, "=", ": ", 1)))
 	rewrite := map[bool]string{true: "rewrite: /*"}[r.rewrites]
 	return "{ " + join("match: { "+match+" }", r.rule, rewrite, setting("pool: %s", r.pool)) + " }"
 }
 
 type modelRequest struct {
 	host, method, target string
-	canary, relayed      bool // relayed requests come from an allowed proxy that names the stranger
+	fields, params       []string // each a name and its value, as in action=view
+	formMethod           string   // the method that the body of a POST names
+	relayed              bool     // the request comes from an allowed proxy that names the stranger
 }
 
-// meets reports whether the request has the method and the header of r.
+func randomModelRequest(random *rand.Rand) modelRequest {
+	oneOf := func(choices ...string) string { return choices[random.IntN(len(choices))] }
+	pieces := []string{"/a", "/a", "/a", "/b", "/b", "/x", "/x", "/t.php", "/t.php", "/", "/A", "/%61", "/..", "/.", "%2F", "%2Fb", `\`, ";p", "/T.PHP", "/%2e%2e"}
+	q := modelRequest{host: oneOf("a.test", "b.test"), method: oneOf("GET", "DELETE", "delete", "POST"), relayed: random.IntN(4) == 0, target: pieces[random.IntN(14)]}
+	for range random.IntN(4) {
+		q.target += pieces[random.IntN(len(pieces))]
+	}
+	if random.IntN(3) == 0 {
+		q.target += oneOf(".json", ".json", "%2Ejson", ".json/", ".json;p", ".json/x/..")
+	}
+	if q.method == "POST" {
+		q.formMethod = oneOf("GET", "DELETE")
+	}
+	for range random.IntN(3) {
+		q.fields = append(q.fields, oneOf("X-Canary=1", "X-Canary=1", "X-Canary=0", "X_Canary=1", "X-Token=1", "X-Token=1"))
+	}
+	for range random.IntN(3) {
+		q.params = append(q.params, oneOf("action=view", "action=view", "action=delete", "action=delete", "ACTION=delete", "author=ann", "author=ann"))
+	}
+	return q
+}
+
+// readings returns the requests that servers may take q for. Each has the first or the last value of each name.
+func (q modelRequest) readings() []modelRequest {
+	firstValues := func(pairs []string) (first []string) {
+		seen := map[string]bool{}
+		for _, pair := range pairs {
+			pair = strings.ReplaceAll(strings.ToLower(pair), "_", "-")
+			if name, _, _ := strings.Cut(pair, "="); !seen[name] {
+				seen[name] = true
+				first = append(first, pair)
+			}
+		}
+		return first
+	}
+	lastValues := func(pairs []string) []string {
+		reversed := slices.Clone(pairs)
+		slices.Reverse(reversed)
+		return firstValues(reversed)
+	}
+	first, last := q, q
+	first.fields, first.params = firstValues(q.fields), firstValues(q.params)
+	last.fields, last.params = lastValues(q.fields), lastValues(q.params)
+	last.method = cmp.Or(q.formMethod, q.method)
+	return []modelRequest{first, last}
+}
+
+// meets reports whether one of the readings of a request has the method, the header and the parameter of r.
 func (q modelRequest) meets(r modelRoute) bool {
-	return (r.method == "" || strings.EqualFold(r.method, q.method)) && (r.header == "" || q.canary)
+	hasHeader := r.header == "" || slices.Contains(q.fields, strings.ToLower(r.header)+"=1")
+	return (r.method == "" || strings.EqualFold(r.method, q.method)) && hasHeader && (r.param == "" || slices.Contains(q.params, r.param))
+}
+
+// hasConditionsOf reports whether all requests that meet the conditions of r on the method, the header and the parameter meet those of other.
+func (r modelRoute) hasConditionsOf(other modelRoute) bool {
+	return (other.method == "" || other.method == r.method) && (other.header == "" || other.header == r.header) && (other.param == "" || other.param == r.param)
 }
 
 // NamesOutside implements core.NamedClients for a relayed request.
@@ -100,16 +160,27 @@ func (q modelRequest) NamesOutside(networks core.Networks) bool {
 // forward returns the index of the route that passes q to a node without any check, and the node's path. ok is false if there is none.
 func (q modelRequest) forward(l *core.Listener) (index int, nodePath string, ok bool) {
 	lv := &core.ListenerView{Routes: l.Routes, Settings: l.Settings, ByHost: l.ByHost, ByPath: l.ByPath, ByValue: l.ByValue}
-	r := &core.Request{Method: q.method, Host: q.host, Target: q.target, Named: q, Client: addr("192.0.2.7")}
+	r := &core.Request{Method: q.method, Host: q.host, Target: q.target + "?" + strings.Join(q.params, "&"), Named: q, Client: addr("192.0.2.7")}
 	if q.relayed {
 		r.Client = addr("10.0.0.1")
 	}
-	if q.canary {
-		r.Fields[0] = "1"
-		r.Present = 1
+	var head h1.Head
+	text := ""
+	for _, field := range q.fields {
+		name, value, _ := strings.Cut(field, "=")
+		start := uint32(len(text))
+		text += name + value
+		head.Fields = append(head.Fields, h1.Field{Name: h1.Span{Off: start, End: start + uint32(len(name))}, Value: h1.Span{Off: start + uint32(len(name)), End: uint32(len(text))}})
+		if slot := slices.Index(l.FieldNames, strings.ToLower(name)); slot >= 0 && r.Present&(1<<slot) == 0 {
+			r.Fields[slot] = value
+			r.Present |= 1 << slot
+		}
 	}
 	rt := route.Match(lv, r)
 	if rt == nil || route.Refuses(rt, r) || rt.Auth != nil || (r.Covered && len(route.AppendCovering(nil, lv, r, false, nil)) > 0) {
+		return 0, "", false
+	}
+	if _, isAmbiguous := route.FindAmbiguousInput(lv, rt, r, &head, text); isAmbiguous {
 		return 0, "", false
 	}
 	nodePath = q.target
@@ -118,7 +189,7 @@ func (q modelRequest) forward(l *core.Listener) (index int, nodePath string, ok 
 		if !safe {
 			return 0, "", false
 		}
-		nodePath = string(target)
+		nodePath, _, _ = strings.Cut(string(target), "?")
 	}
 	return slices.Index(l.Routes, rt), nodePath, true
 }
@@ -142,7 +213,8 @@ func pagesOf(target string) []string {
 		}
 		pages = append(pages, path.Clean(p), path.Clean(strings.Join(segments, "/")))
 	}
-	return slices.DeleteFunc(pages, func(p string) bool { return strings.ContainsAny(p, `%;\`) })
+	slices.Sort(pages)
+	return slices.DeleteFunc(slices.Compact(pages), func(p string) bool { return strings.ContainsAny(p, `%;\`) })
 }
 
 // model holds the routes of a file.
@@ -170,19 +242,25 @@ func pathsWithin(paths []*modelPath) map[[2]*modelPath]bool {
 	return within
 }
 
+// restrictsPage reports whether p restricts a page, or the one whose format it names for Rails.
+func (p *modelPath) restrictsPage(page string) bool {
+	bare, hasFormat := strings.CutSuffix(page, ".json")
+	return p.restricts.MatchString(page) || (hasFormat && !strings.HasSuffix(bare, "/") && p.restricts.MatchString(bare))
+}
+
 // violates reports whether route own has given a stranger a page that route i restricts.
 func (m *model) violates(i, own int, q modelRequest, page string) bool {
 	r := m.routes[i]
 	served := m.routes[own]
 	wholeSite := r.path.yaml == ""
 	switch {
-	case r.rule == "" || !q.meets(r) || !r.path.restricts.MatchString(page) || m.poolOf(i) != served.pool:
+	case r.rule == "" || !q.meets(r) || m.poolOf(i) != served.pool || !r.path.restrictsPage(page):
 		return false
 	case r.host != "" && r.host != q.host: // servers ignore the host, unless a whole host is restricted
 		staysInRoute := served.path.matches.MatchString(page) // docs/dev/threats.md lists the other case
 		return !wholeSite && staysInRoute && !served.rewrites && !m.hasException(len(m.routes), r, q, page)
 	case wholeSite && served.rewrites:
-		return own < i && r.pool != "" && r.method == "" && r.header == ""
+		return own < i && r.pool != "" && r.method == "" && r.header == "" && r.param == ""
 	}
 	return !m.hasException(i, r, q, page) && !(wholeSite && own < i && served.path.yaml != "")
 }
@@ -191,7 +269,7 @@ func (m *model) violates(i, own int, q modelRequest, page string) bool {
 func (m *model) poolOf(i int) string {
 	r := m.routes[i]
 	for _, next := range m.routes[i:] {
-		isWider := (next.host == "" || next.host == r.host) && (next.method == "" || next.method == r.method) && (next.header == "" || next.header == r.header)
+		isWider := (next.host == "" || next.host == r.host) && r.hasConditionsOf(next)
 		if next.pool != "" && isWider && (next.path.yaml == "" || next.path == r.path) {
 			return next.pool
 		}
@@ -213,7 +291,7 @@ func (m *model) hasException(n int, r modelRoute, q modelRequest, page string) b
 		if e.rule != "" || !takes || !q.meets(e) || (e.host != "" && e.host != q.host) {
 			return false
 		}
-		isNarrower := (r.host == "" || e.host == r.host) && (r.method == "" || e.method == r.method) && (r.header == "" || e.header == r.header)
+		isNarrower := (r.host == "" || e.host == r.host) && e.hasConditionsOf(r)
 		return m.within[[2]*modelPath{e.path, r.path}] && (e.path.yaml != "" || isNarrower)
 	})
 }
@@ -222,7 +300,6 @@ func TestNoStrangerReachesARestrictedPathInAFileThatLoads(t *testing.T) {
 	random := seedtest.Rand(t)
 	paths := modelPaths()
 	m := model{within: pathsWithin(paths)}
-	pieces := []string{"/a", "/a", "/a", "/b", "/b", "/x", "/x", "/t.php", "/t.php", "/", "/A", "/%61", "/..", "/.", "%2F", "%2Fb", `\`, ";p", "/T.PHP", "/%2e%2e"}
 	files := 3000
 	if testing.Short() {
 		files = 600
@@ -249,21 +326,20 @@ func TestNoStrangerReachesARestrictedPathInAFileThatLoads(t *testing.T) {
 		}
 		loaded++
 		for range 200 {
-			q := modelRequest{host: []string{"a.test", "b.test"}[random.IntN(2)], method: []string{"GET", "DELETE", "delete"}[random.IntN(3)],
-				canary: random.IntN(2) == 0, relayed: random.IntN(4) == 0, target: pieces[random.IntN(14)]}
-			for range random.IntN(4) {
-				q.target += pieces[random.IntN(len(pieces))]
-			}
+			q := randomModelRequest(random)
 			own, nodePath, ok := q.forward(&cfg.Listeners[0])
 			if !ok {
 				refused++
 				continue
 			}
 			forwarded++
+			readings := q.readings()
 			for _, page := range pagesOf(nodePath) {
 				for i := range m.routes {
-					if m.violates(i, own, q, page) {
-						t.Fatalf("routes:\n%sroutes[%d] forwards %+v, which a node reads as %s; want routes[%d] to refuse it", text, own, q, page, i)
+					for _, seen := range readings {
+						if m.violates(i, own, seen, page) {
+							t.Fatalf("routes:\n%sroutes[%d] forwards %+v, which a node reads as %+v for %s; want routes[%d] to refuse it", text, own, q, seen, page, i)
+						}
 					}
 				}
 			}

@@ -39,7 +39,7 @@ func (d *decoder) checkOpenRewrites(f *configDraft) {
 			j := sites[site{poolPort{r.rt.PoolID, r.rt.Port}, host}]
 			if s := f.routes[j]; j > i && r.onListeners.without(s.onListeners) != r.onListeners {
 				rule := (s.rt.Rules() & (core.RuleAllow | core.RuleAuth)).First()
-				d.fail(r.at, CodeBypass, "give this route the same "+rule+", or rewrite to a fixed prefix",
+				d.fail(r.at, CodeBypass, "give this route the same "+rule+", or rewrite to a fixed prefix; "+r.howToMarkPublic("it"),
 					"the rewrite reaches every path of pool %s without the %s of %s", r.rt.PoolID, rule, s.at.path)
 				break
 			}

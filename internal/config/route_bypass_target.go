@@ -47,7 +47,7 @@ func (d *decoder) checkRewriteTargets(f *configDraft, cfg *core.Config) {
 
 func (d *decoder) failOpenTarget(r, open *routeDraft) {
 	target := clip(r.rt.Rewrite.Text)
-	fix := fmt.Sprintf("put { match: { path: %s }, respond: 403 } after this route and before that one; if that route is public on purpose, give it %s", target, publicMark)
+	fix := fmt.Sprintf("put { match: { path: %s }, respond: 403 } after this route and before that one; %s", target, open.howToMarkPublic("that route"))
 	d.fail(r.at, CodeBypass, fix, "the restriction does not hold: %s serves %s, the result of this rewrite, to everybody", open.at.path, target)
 }
 

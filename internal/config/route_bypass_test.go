@@ -87,7 +87,9 @@ func TestEarlierRouteMustBeAnExceptionFromARestriction(t *testing.T) {
 		{"methods: GET, " + admin, "pool: app", admin, allow, false},
 		{"methods: OPTIONS", "pool: app", admin, allow, false},
 		{"headers: { X-Canary: '1' }", "pool: other", admin, allow, true},
-		{"headers: { X-Token: abcdef }", "pool: app", admin, allow, false},
+		{"headers: { X-Token: abcdef }", "pool: app", admin, allow, true},
+		{"headers: { X-Token: abcdef }", publicMark + ", pool: app", admin, allow, false},
+		{"query: { author: ann }", "pool: app", admin, allow, true},
 		{"client: 192.0.2.0/24", "pool: app", admin, closed, false},
 		{"listener: inner", "pool: app", admin, closed, false},
 		{`path_regex: '\.css$'`, "pool: app", admin, allow, true},
@@ -154,6 +156,16 @@ func TestOpenRouteBelowARestrictedPathGetsAWarning(t *testing.T) {
 	_, got := parseWithUsers(t, localListener, "{ match: { path: /admin }, allow: 10.0.0.0/8, pool: app }, { match: { path: /admin/static/* }, pool: app }")
 	if want := "the allow of routes[0] also covers the paths below its own, and so this route; put this route first"; !strings.Contains(got, want) {
 		t.Errorf("diagnostics %q, want %q", got, want)
+	}
+}
+
+func TestOpenRouteForARestrictedPathWithAnExtensionGetsAWarning(t *testing.T) {
+	const app, script = "{ match: { path: /app/* }, allow: 10.0.0.0/8, pool: app }", "{ match: { path: [ /logo.png, /app.js ] }, pool: app }"
+	const warning = "the allow of routes[0] also covers its paths with a final extension, and so /app.js; put this route first"
+	for routes, want := range map[string]bool{app + ", " + script: true, script + ", " + app: false} {
+		if cfg, got := parseWithUsers(t, localListener, routes); cfg == nil || strings.Contains(got, "final extension") != want || (want && !strings.Contains(got, warning)) {
+			t.Errorf("routes %s: diagnostics %q, want the warning %q: %t", routes, got, warning, want)
+		}
 	}
 }
 

@@ -105,6 +105,16 @@ func (t *pathTrie) child(seg *core.Segment) *pathTrie {
 // Of yields candidates for the patterns whose relation to p, a pattern of m, is Same, Wider or Crossing. Their
 // routes match all hosts or one that m names, or else they lead to pool. If pool is "", all pools count.
 func (x *Rivals) Of(m *core.Match, p *core.Pattern, pool core.PoolID) iter.Seq[Rival] {
+	return x.find(m, p, pool, p.Regexp != nil)
+}
+
+// Overlapping is like Of, but also yields the patterns whose relation to p is Narrower.
+func (x *Rivals) Overlapping(m *core.Match, p *core.Pattern, pool core.PoolID) iter.Seq[Rival] {
+	return x.find(m, p, pool, true)
+}
+
+// find implements Of and Overlapping. searchesBelow is set if the patterns below a final star of p count.
+func (x *Rivals) find(m *core.Match, p *core.Pattern, pool core.PoolID, searchesBelow bool) iter.Seq[Rival] {
 	tries := slices.Clone(x.byHost[""])
 	for _, host := range m.Hosts {
 		for _, covering := range CoveringHosts(host) {
@@ -122,7 +132,7 @@ func (x *Rivals) Of(m *core.Match, p *core.Pattern, pool core.PoolID) iter.Seq[R
 	return func(yield func(Rival) bool) {
 		seen := map[*pathTrie]bool{}
 		for _, t := range tries {
-			if !seen[t] && !t.walk(pattern, p.Regexp != nil, yield) {
+			if !seen[t] && !t.walk(pattern, searchesBelow, yield) {
 				return
 			}
 			seen[t] = true
