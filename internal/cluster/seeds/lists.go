@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"roost/internal/cluster/seeds/seedlist"
+	"roost/internal/core"
 )
 
 const (
@@ -59,7 +60,7 @@ func runCommand(ctx context.Context, command []string, dir string) answer {
 	case ctx.Err() != nil:
 		err = fmt.Errorf("command did not finish within %v", lookupTimeout)
 	case len(message) > 0:
-		err = fmt.Errorf("%w: %.200q", err, message[bytes.LastIndexByte(message, '\n')+1:])
+		err = fmt.Errorf("%w%s%.200q", err, core.OutputMark, message[bytes.LastIndexByte(message, '\n')+1:])
 	}
 	return answer{err: err}
 }

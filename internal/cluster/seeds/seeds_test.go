@@ -132,11 +132,11 @@ func TestCommandAndFileSources(t *testing.T) {
 	must(t, os.WriteFile(filepath.Join(dir, "large"), make([]byte, maxList+1), 0o600))
 	run := func(script string) answer { return runCommand(t.Context(), []string{"sh", "-c", script}, dir) }
 	for want, a := range map[string]answer{
-		"[a:7946] <nil>":             run("echo a; echo b >&2"),
-		`[] exit status 3: "denied"`: run("echo a; echo denied >&2; exit 3"),
-		"the list has more":          run("cat large large"),
-		"more than 65536 bytes":      readFile(filepath.Join(dir, "large")),
-		"not a regular file":         readFile(dir),
+		"[a:7946] <nil>": run("echo a; echo b >&2"),
+		`[] exit status 3; last output: "denied"`: run("echo a; echo denied >&2; exit 3"),
+		"the list has more":                       run("cat large large"),
+		"more than 65536 bytes":                   readFile(filepath.Join(dir, "large")),
+		"not a regular file":                      readFile(dir),
 	} {
 		if got := fmt.Sprint(a.addresses, a.err); !strings.Contains(got, want) {
 			t.Errorf("the source returned %q, want it to contain %q", got, want)

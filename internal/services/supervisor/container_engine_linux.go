@@ -18,6 +18,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
+	"roost/internal/core"
 	"roost/internal/services/launch"
 	"roost/internal/services/lifecycle"
 )
@@ -77,7 +78,11 @@ func (e *containerEngine) run(ctx context.Context, args ...string) (string, erro
 		err = cmd.Wait()
 	}
 	if err != nil {
-		return "", fmt.Errorf("%s %s: %s", path.Base(e.Command[0]), args[0], cmp.Or(lifecycle.ExitReason(stderr.String()), err.Error()))
+		words := lifecycle.ExitReason(stderr.String())
+		if words != "" {
+			words = core.OutputMark + words
+		}
+		return "", fmt.Errorf("%s %s: %v%s", path.Base(e.Command[0]), args[0], err, words)
 	}
 	return strings.TrimSpace(stdout.String()), nil
 }
@@ -103,7 +108,7 @@ func (e *containerEngine) obstacle(podman bool) (string, error) {
 	}
 	var d daemon
 	if err := json.Unmarshal([]byte(text), &d); err != nil || d.Version == "" {
-		return "", fmt.Errorf("cannot read Docker's version from %q", text)
+		return "", fmt.Errorf("cannot read Docker's version%s%q", core.OutputMark, text)
 	}
 	d.process = &unix.Ucred{Pid: 1} // behind a TCP port, assume root on this host
 	if socket, ok := strings.CutPrefix(endpoint, "unix://"); ok {
