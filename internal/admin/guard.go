@@ -21,7 +21,7 @@ import (
 
 // handle serves one request.
 func (s *Server) handle(out http.ResponseWriter, r *http.Request, in connInfo) {
-	w := &response{ResponseWriter: out}
+	w := &response{ResponseWriter: out, conn: out}
 	w.limit()
 	defer s.finish(w, r)
 	h := w.Header()
@@ -33,6 +33,12 @@ func (s *Server) handle(out http.ResponseWriter, r *http.Request, in connInfo) {
 	from := s.identify(r, in)
 	if !from.known {
 		h.Set("Connection", "close") // unauthenticated clients must not hold the few connections
+	}
+	if from.session != nil && from.session.readOnly {
+		filter := &outputFilter{ResponseWriter: out}
+		defer filter.finish() // fails only if the client has disconnected
+		w.ResponseWriter = filter
+		r.Header.Del("Accept-Encoding") // the filter cannot read a compressed body
 	}
 	if f := s.check(w, r, in, from); f != nil {
 		if isBrowserVisit(r) {
@@ -78,7 +84,7 @@ func (s *Server) check(w *response, r *http.Request, in connInfo, from caller) *
 	if f := checkQuery(r.URL.RawQuery, op); f != nil {
 		return f
 	}
-	return readBody(w.ResponseWriter, r, op.body)
+	return readBody(w.conn, r, op.body)
 }
 
 // pattern returns the mux pattern that matches r, or "" if there is none. An unclean path matches
@@ -225,8 +231,9 @@ func (f *refusals) log(log *slog.Logger, now time.Time, client string, shown boo
 // response is a ResponseWriter that records its status and sets write deadlines.
 type response struct {
 	http.ResponseWriter
-	status  int         // 0 until the header is written
-	allowed func() bool // if not nil, checked before each write
+	conn    http.ResponseWriter // net/http's own writer, which http.MaxBytesReader needs
+	status  int                 // 0 until the header is written
+	allowed func() bool         // if not nil, checked before each write
 }
 
 func (w *response) WriteHeader(status int) {

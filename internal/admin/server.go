@@ -4,7 +4,8 @@
 //
 // Before a handler runs, the request's host name, origin, token, route and body are checked, in
 // that order. Every rejection is sent as problem details (RFC 9457) with a code for scripts, except
-// that a browser gets a page outside the API. Tokens are never logged.
+// that a browser gets a page outside the API. Tokens are never logged. All responses to a read-only
+// login pass through one filter, which removes the output of programs.
 //
 // Any process that can connect to the unix socket has full access. Only the socket's file mode
 // protects it.

@@ -21,16 +21,15 @@ func (r *router) viewRoutes() {
 		Service  core.ServiceID `query:"service" doc:"name of a local service, to show instead of a pool" example:"shop"`
 		Overview bool           `query:"overview" doc:"show all parts of the balancer instead of a pool"`
 	}
-	screen := func(ctx context.Context, in *input) (api.Screen, error) {
+	screen := func(in *input) (api.Screen, error) {
 		if (in.Pool != "" && in.Service != "") || (in.Overview && (in.Pool != "" || in.Service != "")) {
 			return api.Screen{}, refuse(http.StatusUnprocessableEntity, api.CodeInvalid, "give only one of pool, service and overview")
 		}
-		login, _ := ctx.Value(sessionKey{}).(*session)
-		return api.Screen{Pool: in.Pool, Service: in.Service, Overview: in.Overview, HideOutput: login != nil && login.readOnly}, nil
+		return api.Screen{Pool: in.Pool, Service: in.Service, Overview: in.Overview}, nil
 	}
 	add(r, http.MethodGet, "/view", "view", "The live view of a pool, a service or the whole balancer", r.options.View != nil, []int{http.StatusNotFound},
-		func(ctx context.Context, in *input) (*answer[*api.View], error) {
-			s, err := screen(ctx, in)
+		func(_ context.Context, in *input) (*answer[*api.View], error) {
+			s, err := screen(in)
 			if err != nil {
 				return nil, err
 			}
@@ -39,7 +38,7 @@ func (r *router) viewRoutes() {
 	add(r, http.MethodGet, "/view/stream", "view-stream", "Stream the live view, with changes every second", r.options.FollowView != nil,
 		[]int{http.StatusNotFound, http.StatusServiceUnavailable},
 		func(ctx context.Context, in *input) (*huma.StreamResponse, error) {
-			s, err := screen(ctx, in)
+			s, err := screen(in)
 			if err != nil {
 				return nil, err
 			}

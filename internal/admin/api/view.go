@@ -20,8 +20,6 @@ type Screen struct {
 	Pool     core.PoolID
 	Service  core.ServiceID
 	Overview bool
-
-	HideOutput bool // omit the output of programs; set by the server
 }
 
 // View is one balancer's live view of a pool, of a local service, or of all its parts, as drawn by

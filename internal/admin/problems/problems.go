@@ -104,6 +104,7 @@ func (f *finder) add(severity, code string, subject core.Subject, text string) *
 	p := core.Problem{Code: code, Severity: severity, Subject: subject, Text: sentence(text)}
 	if rest != "" {
 		p.Details = strings.Split(strings.TrimSpace(rest), "\n")
+		p.Quoted = true
 	}
 	f.found = append(f.found, p)
 	return (*draft)(&f.found[len(f.found)-1])

@@ -295,9 +295,6 @@ func (m *Monitor) view(screen api.Screen, f *facts) (*api.View, error) {
 			s.meter = cmp.Or(m.read(pool), s.meter)
 		}
 	}
-	if screen.HideOutput {
-		return withoutOutput(s.view())
-	}
 	return s.view(), nil
 }
 

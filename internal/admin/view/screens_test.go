@@ -140,30 +140,9 @@ func TestServiceScreenShowsWakeUpAndOutput(t *testing.T) {
 			s.Facts[0] != (api.Fact{Name: "Last wake-up", Text: "12 s ago, by 10.0.0.7; it took 240 ms"}) || len(v.Events) != 3 {
 			t.Errorf("service = %+v, events %v; want %d cleaned output lines, the last wake-up as first fact, and 3 events", s, v.Events, maxOutputLines)
 		}
-		if s := w.show(api.Screen{Service: "shop", HideOutput: true}).Service; len(s.Output) > 0 || !strings.Contains(s.NoOutput, "read-only") {
-			t.Errorf("service for a read-only login = %+v, want no output, with the reason", s)
-		}
 		_, err := w.Follow(t.Context(), api.Screen{Service: "none"})
 		if c, ok := errors.AsType[*core.ChangeError](err); !ok || c.Code != core.CodeNoService {
 			t.Errorf("Follow of an unknown service = %v, want the code %s", err, core.CodeNoService)
-		}
-	})
-}
-
-func TestReadOnlyViewQuotesNoOutputOfAProgram(t *testing.T) {
-	inWorld(t, 0, 1, func(t *testing.T, w *world) {
-		failure := "exited with status 1" + core.OutputMark + `Error: "hunter2" is the wrong \ password`
-		w.status.Services = []core.ServiceStatus{{ID: "shop", State: "paused", Refusing: true, Problem: failure}}
-		w.status.Problems = []core.Problem{{Code: "service_failing", Severity: "error", Subject: core.Subject{Kind: "service", Name: "shop"}, Text: failure}}
-		w.events = []api.Event{{Level: "warn", Message: "shop: " + failure, Tag: api.EventTag{Service: "shop"}}}
-		for _, screen := range []api.Screen{{Service: "shop"}, {Overview: true}, {}} {
-			for _, readOnly := range []bool{true, false} {
-				screen.HideOutput = readOnly
-				text, _ := json.Marshal(w.show(screen))
-				if strings.Contains(string(text), "hunter2") == readOnly || !strings.Contains(string(text), "exited with status 1") {
-					t.Errorf("view of %+v = %s, want the failure, and its output only without HideOutput", screen, text)
-				}
-			}
 		}
 	})
 }
