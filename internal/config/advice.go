@@ -14,6 +14,7 @@ import (
 type advice struct {
 	problem, fix string
 	isCertain    bool
+	isCovered    bool // the route's restrictions apply to the requests that the condition misses
 }
 
 // doubt returns advice on a value that may be right.
@@ -34,15 +35,24 @@ type givenAdvice struct {
 }
 
 // advise adds a as an error or a warning, unless the value is literal. It does so only once for a value that is read several times.
+// A doubt about a route's condition may become an error; see route_match_doubts.go.
 func (d *decoder) advise(v value, code Code, a advice) {
 	if a.problem == "" || !v.isExplicit() || isLiteral(v.n) || d.collect != nil {
 		return
 	}
+	if path, ok := routeOfCondition(v); ok && !a.isCertain && !a.isCovered {
+		conceals, isRead := d.conceals[path]
+		if !isRead {
+			d.doubts = append(d.doubts, conditionAdvice{v, code, a})
+			return
+		}
+		a.isCertain = conceals
+	}
 	cached(&d.advised, givenAdvice{v.n, a}, func(givenAdvice) struct{} {
 		if a.isCertain {
-			d.fail(v, code, a.fix+"; to keep it as it is, write !!str before it", "%s", a.problem)
+			d.fail(v, code, strings.TrimPrefix(a.fix+"; to keep it as it is, write !!str before it", "; "), "%s", a.problem)
 		} else {
-			d.warn(v, code, a.fix, "%s", a.problem)
+			d.report(v, Diagnostic{Severity: Warning, Code: code, Message: a.problem, Fix: a.fix}, "%s")
 		}
 		return struct{}{}
 	})

@@ -74,7 +74,7 @@ func pathHint(text string) (fix string, ok bool) {
 	return "", false
 }
 
-// checkPrefixes warns about paths such as /admin/, which other proxies treat as a prefix. A route that
+// checkPrefixes reports paths such as /admin/, which other proxies treat as a prefix. A route that
 // only redirects, answers or limits a rate often has such a path on purpose.
 func (d *decoder) checkPrefixes(routes []*routeDraft) {
 	for i, r := range routes {
@@ -83,7 +83,7 @@ func (d *decoder) checkPrefixes(routes []*routeDraft) {
 		if r.broken || r.rt.Match.HasRegexps() || (!refuses && (r.answer != "" || len(r.rt.Rates) > 0)) {
 			continue
 		}
-		for _, p := range r.rt.Match.Paths {
+		for k, p := range r.rt.Match.Paths {
 			bare, isDirectory := strings.CutSuffix(p.Text, "/")
 			related := func(o core.Pattern) bool {
 				return o.Text == bare || (o.Text != p.Text && strings.HasPrefix(o.Text, p.Text))
@@ -97,12 +97,14 @@ func (d *decoder) checkPrefixes(routes []*routeDraft) {
 			}
 			fix := fmt.Sprintf("write %s/*, or [ %[1]s, %[1]s/ ] for this page alone", clip(bare))
 			if bare == "" {
-				if !guarded && (refuses || i < len(routes)-1) { // a home page with a route of its own
+				// Without another condition, a refusal of /* would leave later routes nothing, so its author means /.
+				refusesSome := route.Conceals(&r.rt) && (r.rt.Match.Conditions() != core.MatchPath || len(r.listeners) > 0)
+				if !guarded && !refusesSome && (refuses || i < len(routes)-1) { // a home page with a route of its own
 					continue
 				}
 				fix = "write /* for all paths"
 			}
-			d.warn(r.paths, CodePattern, fix, "%s/ matches only this path, and none below it", clip(bare))
+			d.advise(d.item(r.paths, k), CodePattern, advice{problem: clip(bare) + "/ matches only this path, and none below it", fix: fix, isCovered: p.Subtree != nil})
 		}
 	}
 }

@@ -26,8 +26,7 @@ type routeDraft struct {
 	http        []reference // conditions that require HTTP
 	answer      string      // "respond" or "redirect", if the route has that setting and so no pool
 	pathOK      bool        // match.path is valid, so its captures are known
-	doubts      []conditionAdvice
-	broken      bool // the route has errors
+	broken      bool        // the route has errors
 }
 
 // reference is a name that refers to something else, with its position in the file.

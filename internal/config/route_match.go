@@ -64,7 +64,7 @@ func (r *routeDraft) readPaths(d *decoder, v value) (ok bool) {
 			d.advise(v.atOffset(strings.IndexByte(text, '|')), CodePattern,
 				mistake("this | is compared literally, because its segment is not in parentheses as a whole", "write whole segments, as in /(v1|v2)/x, or a list of paths"))
 		} else {
-			r.adviseCondition(d, v, CodePattern, pathAdvice(typedText(v)))
+			d.advise(v, CodePattern, pathAdvice(typedText(v)))
 			d.advise(v, CodePattern, pathSpellingAdvice(typedText(v)))
 		}
 	}
@@ -104,7 +104,7 @@ func (r *routeDraft) readHosts(d *decoder, v value) {
 			d.failSyntax(v, CodePattern, err)
 			return
 		}
-		r.adviseCondition(d, v, CodePattern, hostAdvice(host))
+		d.advise(v, CodePattern, hostAdvice(host))
 		m.Hosts = append(m.Hosts, host)
 	})
 	// An empty list would match every request.
@@ -123,7 +123,7 @@ func (r *routeDraft) readField(d *decoder, key, v value) {
 		return
 	}
 	if m, ok := d.condition(v, name, "the header's value, empty for any, or false"); ok {
-		r.adviseCondition(d, v, CodePattern, fieldConditionAdvice(name, m.Exact, v))
+		d.advise(v, CodePattern, fieldConditionAdvice(name, m.Exact, v))
 		r.rt.Match.Fields = append(r.rt.Match.Fields, m)
 	}
 }
@@ -135,7 +135,7 @@ func (r *routeDraft) readParam(d *decoder, key, v value) {
 	if key.n.Value == "" {
 		d.fail(key, CodeMissing, "", "the query parameter has no name")
 	} else if m, ok := d.condition(v, key.n.Value, "the parameter's value, empty for any, or false"); ok {
-		r.adviseCondition(d, v, CodePattern, paramConditionAdvice(m.Name, v))
+		d.advise(v, CodePattern, paramConditionAdvice(m.Name, v))
 		r.rt.Match.Query = append(r.rt.Match.Query, m)
 	}
 }

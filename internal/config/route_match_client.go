@@ -23,10 +23,10 @@ func (r *routeDraft) blocksClients() bool {
 	return r.rt.Match.Clients != nil && r.rt.Reply != nil && r.rt.Reply.Status >= 400
 }
 
-// checkClientAddresses warns about routes that match addresses which a listener cannot see, because it
+// checkClientAddresses reports routes that match addresses which a listener cannot see, because it
 // listens behind a local proxy and does not take the client's address from that proxy.
 func (d *decoder) checkClientAddresses(f *configDraft) {
-	warned := map[*listenerDraft]bool{} // one fix serves all routes of a listener
+	warned := map[*listenerDraft]bool{} // one fix serves all open routes of a listener
 	for _, r := range f.routes {
 		if r.rt.Match.Clients == nil {
 			continue
@@ -44,9 +44,9 @@ func (d *decoder) checkClientAddresses(f *configDraft) {
 			}
 			blind = l
 		}
-		if blind != nil && !warned[blind] {
+		if blind != nil && (!warned[blind] || route.Conceals(&r.rt)) {
 			warned[blind] = true
-			d.warn(r.clients, CodeUnreachable, found.fix, "%s", found.problem)
+			d.advise(d.item(r.clients, 0), CodeUnreachable, found)
 		}
 	}
 }

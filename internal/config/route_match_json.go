@@ -28,7 +28,7 @@ func (r *routeDraft) readMember(d *decoder, key, v value) {
 		d.failSyntax(key, CodeValue, err)
 		return
 	}
-	r.adviseCondition(d, key, CodePattern, jsonPathAdvice(m.Path))
+	d.advise(key, CodePattern, jsonPathAdvice(m.Path))
 	v.kind = "the member's value, a list of values, empty for any, or false"
 	before := d.found.count(Error)
 	switch {
@@ -68,9 +68,9 @@ func (r *routeDraft) readMemberValue(d *decoder, v value, m *core.MemberMatch) {
 	case tag == "!!int" || tag == "!!float":
 		d.warn(v, CodeValue, "put it in quotes to confirm this, or list each spelling", "a number is compared as text, so %s matches only that spelling", text)
 	case strings.Contains(text, "*"):
-		r.adviseCondition(d, v, CodePattern, doubt("this * is compared literally", `list the values, or write "" for any value`))
+		d.advise(v, CodePattern, doubt("this * is compared literally", `list the values, or write "" for any value`))
 	default:
-		r.adviseCondition(d, v, CodePattern, patternAdvice(typedText(v)))
+		d.advise(v, CodePattern, patternAdvice(typedText(v)))
 	}
 	if v.effective != nil && tag == "!!str" {
 		v.effective.Tag = tag // keeps the quotes

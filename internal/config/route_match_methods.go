@@ -24,7 +24,7 @@ func (r *routeDraft) readMethods(d *decoder, v value) {
 }
 
 // readMethod reads a method, or alternatives such as POST|PUT. An alternative that no request can
-// have is only a warning, because lists for refusing methods often include CONNECT.
+// have is only a doubt, because the other alternatives still match.
 func (r *routeDraft) readMethod(d *decoder, v value, text string) {
 	if refusal, code := refusedMethod(text); refusal.problem != "" {
 		d.fail(v, code, refusal.fix, "%s", refusal.problem)
@@ -47,7 +47,7 @@ func (r *routeDraft) readMethod(d *decoder, v value, text string) {
 func (r *routeDraft) addMethod(d *decoder, v value, text string) string {
 	method := strings.ToUpper(text)
 	if !slices.Contains(standardMethods(), method) {
-		r.adviseCondition(d, v, CodeValue, methodAdvice(method))
+		d.advise(v, CodeValue, methodAdvice(method))
 	}
 	r.rt.Match.Methods = append(r.rt.Match.Methods, method)
 	return method
@@ -61,7 +61,7 @@ func refusedMethod(text string) (advice, Code) {
 	case !isToken(text):
 		return doubt(quoted(text)+" is not a method", "write a list, as in [ GET, POST ]"), CodeValue
 	case isOneOf(text, "connect"):
-		return advice{problem: "CONNECT is never forwarded"}, CodeForbidden
+		return doubt("CONNECT is never forwarded", "leave it out"), CodeForbidden
 	}
 	return advice{}, ""
 }

@@ -3,7 +3,10 @@ package config
 // This file reads match.path_regex.
 
 import (
+	"cmp"
 	"net/url"
+	"regexp/syntax"
+	"slices"
 	"strings"
 
 	"roost/internal/traffic/route"
@@ -31,7 +34,7 @@ func (r *routeDraft) readPathRegexps(d *decoder, v value) (ok bool) {
 			d.failSyntax(v, CodePattern, err)
 			return
 		}
-		r.adviseCondition(d, v, CodePattern, escapeAdvice(typedText(v)))
+		d.advise(v, CodePattern, cmp.Or(delimiterAdvice(text), escapeAdvice(typedText(v))))
 	}
 	if isNull(v.n) {
 		read(v) // reports the empty value
@@ -42,6 +45,29 @@ func (r *routeDraft) readPathRegexps(d *decoder, v value) (ok bool) {
 		d.fail(v, CodeMissing, "leave the setting out for any path", "no regular expression is given")
 	}
 	return d.found.count(Error) == before
+}
+
+// delimiterAdvice reports an expression between delimiters, as JavaScript and PHP write it.
+func delimiterAdvice(text string) advice {
+	const fix = "write only the expression, without slashes or quotes around it, and begin it with (?i) to ignore letter case"
+	if tree, err := syntax.Parse(text, syntax.Perl); err == nil && hasInnerAnchor(tree) {
+		return doubt("no path has a character before ^ or after $", fix)
+	}
+	if delimitedRegexp.MatchString(text) || strings.HasPrefix(text, `/\/`) {
+		return doubt("the slashes around the expression are a part of it", fix)
+	}
+	return advice{}
+}
+
+// hasInnerAnchor reports whether a part of re needs a literal before the start of the text, or after its end.
+func hasInnerAnchor(re *syntax.Regexp) bool {
+	for i := 1; re.Op == syntax.OpConcat && i < len(re.Sub); i++ {
+		first, second := re.Sub[i-1].Op, re.Sub[i].Op
+		if (first == syntax.OpLiteral && second == syntax.OpBeginText) || (first == syntax.OpEndText && second == syntax.OpLiteral) {
+			return true
+		}
+	}
+	return slices.ContainsFunc(re.Sub, hasInnerAnchor)
 }
 
 // escapeAdvice reports an escape in a regular expression that no normalized path has.

@@ -52,6 +52,9 @@ type decoder struct {
 	kinds    map[valueRange]string
 	sections map[sectionKey][]setting
 
+	conceals map[string]bool   // by the path of each route that has been read; see route.Conceals
+	doubts   []conditionAdvice // about the route that is being read
+
 	advised map[givenAdvice]struct{}
 	runes   map[int][]rune // by line number; only the lines that lacksColon has examined
 }
@@ -98,7 +101,13 @@ func (d *decoder) fail(v value, code Code, fix, format string, args ...any) {
 	d.report(v, Diagnostic{Severity: Error, Code: code, Message: fmt.Sprintf(format, args...), Fix: fix}, format)
 }
 
+// warn adds a warning. One about a route's condition is advice, and may become an error. That excludes CodeUnreachable,
+// which concerns the order of routes: an earlier route may take requests from a restriction on purpose.
 func (d *decoder) warn(v value, code Code, fix, format string, args ...any) {
+	if _, ok := routeOfCondition(v); ok && v.isExplicit() && code != CodeUnreachable {
+		d.advise(v, code, doubt(fmt.Sprintf(format, args...), fix))
+		return
+	}
 	d.report(v, Diagnostic{Severity: Warning, Code: code, Message: fmt.Sprintf(format, args...), Fix: fix}, format)
 }
 
@@ -563,6 +572,14 @@ func (d *decoder) value(n *yaml.Node, path string) value {
 		n = n.Alias
 	}
 	return value{n: n, path: path}
+}
+
+// item returns item i of a value that oneOrMore has read.
+func (d *decoder) item(v value, i int) value {
+	if v.n.Kind != yaml.SequenceNode {
+		return v
+	}
+	return d.value(v.n.Content[i], v.itemPath(i))
 }
 
 // countValue counts a value against maxValues, and checks it with checkPlain.

@@ -158,6 +158,9 @@ func (d *decoder) splitList(v value, most int) value {
 		columns := d.columns(item.n, text, all)
 		for i, p := range all {
 			c := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: p.text, Line: item.n.Line, Column: columns[i]}
+			if isLiteral(item.n) {
+				c.Style = yaml.TaggedStyle
+			}
 			if d.env != nil {
 				c.Value = strings.ReplaceAll(p.text, "${", "$${") // variables are already expanded
 			}
