@@ -17,6 +17,12 @@ type advice struct {
 	isCovered    bool // the route's restrictions apply to the requests that the condition misses
 }
 
+// covered returns a for a condition whose route restricts the intended requests anyway.
+func (a advice) covered() advice {
+	a.isCovered = true
+	return a
+}
+
 // doubt returns advice on a value that may be right.
 func doubt(problem, fix string) advice { return advice{problem: problem, fix: fix} }
 

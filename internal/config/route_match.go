@@ -65,7 +65,7 @@ func (r *routeDraft) readPaths(d *decoder, v value) (ok bool) {
 				mistake("this | is compared literally, because its segment is not in parentheses as a whole", "write whole segments, as in /(v1|v2)/x, or a list of paths"))
 		} else {
 			d.advise(v, CodePattern, pathAdvice(typedText(v)))
-			d.advise(v, CodePattern, pathSpellingAdvice(typedText(v)))
+			d.advise(v, CodePattern, pathSpellingAdvice(typedText(v)).covered())
 		}
 	}
 	if isNull(v.n) {

@@ -29,6 +29,14 @@ func TestDoubtfulConditionIsAnErrorOnARestrictedRoute(t *testing.T) {
 	}
 }
 
+func TestDoubtfulConditionStaysAWarningIfItsRestrictionHolds(t *testing.T) {
+	for _, match := range []string{"path: /api//admin/*", "path: /admin;", "methods: TRACE|CONNECT"} {
+		if cfg, got := parseWithUsers(t, localListener, "{ match: { "+match+" }, respond: 403 }, { pool: app }"); cfg == nil || got == "" {
+			t.Errorf("match { %s }: diagnostics %q, want only a warning", match, got)
+		}
+	}
+}
+
 func TestEachRefusedConditionNamesItsEditAndCanBeWrittenLiterally(t *testing.T) {
 	const web = "web: { address: ':8080' }"
 	for _, c := range []struct{ listeners, match, edit, literal string }{
@@ -39,14 +47,11 @@ func TestEachRefusedConditionNamesItsEditAndCanBeWrittenLiterally(t *testing.T) 
 		{"web: { address: '127.0.0.1:8080' }", "client: 192.0.2.7", "trusted_proxies", "client: !!str 192.0.2.7"},
 		{"web: { address: 'unix:/run/web.sock' }", "client: [ 192.0.2.7, 192.0.2.9 ]", "proxy_protocol: true", "client: [ !!str 192.0.2.7, 192.0.2.9 ]"},
 		{web, "host: 0.0.0.0", "leave host out", "host: !!str 0.0.0.0"},
-		{web, "path: /api//admin/*", "write one slash", "path: !!str /api//admin/*"},
-		{web, "path: /admin;", "remove it", "path: !!str /admin;"},
 		{web, `path_regex: '/^\/admin/'`, "write only the expression", `path_regex: !!str '/^\/admin/'`},
 		{web, `path_regex: '/\.php$/'`, "write only the expression", `path_regex: '\.php$'`},
 		{web, `path_regex: '#^/a|^/b#'`, "write only the expression", `path_regex: '^/a|^/b|(^|/)c($|/)'`},
 		{web, `path_regex: '/\/admin/'`, "write only the expression", `path_regex: '/admin/'`},
 		{web, `path_regex: '/v\d+/i'`, "(?i)", `path_regex: !!str '/v\d+/i'`},
-		{web, "methods: TRACE|CONNECT", "leave it out", "methods: !!str TRACE|CONNECT"},
 		{web, "headers: { X-Role: admin,owner }", `write X-Role: "admin, owner"`, "headers: { X-Role: admin, owner: }"},
 		{web, "query: { role: admin,owner }", "put a colon after owner", "query: { role: admin, !!str owner }"},
 		{web, "json: { id: 7 }", "put it in quotes", "json: { id: '7' }"},

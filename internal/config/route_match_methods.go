@@ -61,7 +61,7 @@ func refusedMethod(text string) (advice, Code) {
 	case !isToken(text):
 		return doubt(quoted(text)+" is not a method", "write a list, as in [ GET, POST ]"), CodeValue
 	case isOneOf(text, "connect"):
-		return doubt("CONNECT is never forwarded", "leave it out"), CodeForbidden
+		return doubt("CONNECT is never forwarded", "leave it out").covered(), CodeForbidden
 	}
 	return advice{}, ""
 }
