@@ -62,7 +62,6 @@ func meaning(cfg *core.Config) *core.Config {
 	c.Files = nil
 	c.FileSums = nil
 	c.Texts = nil
-	c.Ends = nil
 	c.HasDefaultState = false
 	c.Variables = nil
 	c.Hidden = nil

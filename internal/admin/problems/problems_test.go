@@ -63,6 +63,15 @@ func TestWaitingFileIsAProblemAfterFiveSeconds(t *testing.T) {
 	}
 }
 
+func TestFileThatMightLiftARestrictionIsAProblemAtOnce(t *testing.T) {
+	s := healthy()
+	s.WaitingFiles = []core.WaitingFile{{File: "roost.yaml", Since: testTime(), Lifts: "the auth of route app"}}
+	const want = "A change to roost.yaml is not in use, because the file was rewritten in place, and might lift the auth of route app."
+	if got := problems.Find(s, &problems.Traffic{}, testTime()); len(got) != 1 || got[0].Text != want {
+		t.Errorf("Find = %+v, want one problem with the text %q", got, want)
+	}
+}
+
 func TestListenerThresholds(t *testing.T) {
 	refused := func(code string, n, requests uint64) problems.Listener {
 		return problems.Listener{Requests: requests, Refusals: map[string]uint64{code: n}}

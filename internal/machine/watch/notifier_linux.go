@@ -27,8 +27,9 @@ type notifier struct {
 }
 
 type latestEvent struct {
-	mask   uint32
-	number uint64
+	mask     uint32
+	number   uint64
+	modified uint64 // the number of the last write; 0 for none
 }
 
 // newNotifier returns a notifier that calls notify after events. notify must not block.
@@ -104,13 +105,27 @@ func (n *notifier) record(wd int, mask uint32, name string) {
 	case mask&(unix.IN_DELETE|unix.IN_MOVE) != 0: // a file that is renamed into place is complete
 		delete(n.events[wd], name)
 	case mask&unix.IN_ATTRIB != 0 && n.events[wd][name].mask == unix.IN_MODIFY:
-		n.events[wd][name] = latestEvent{unix.IN_MODIFY | unix.IN_ATTRIB, n.events[wd][name].number}
+		last := n.events[wd][name]
+		last.mask |= unix.IN_ATTRIB
+		n.events[wd][name] = last
 	case mask&(unix.IN_CREATE|unix.IN_MODIFY|unix.IN_CLOSE_WRITE) != 0:
 		if n.events[wd] == nil {
 			n.events[wd] = map[string]latestEvent{}
 		}
-		n.events[wd][name] = latestEvent{mask, n.count}
+		last := latestEvent{mask, n.count, n.events[wd][name].modified}
+		if mask&unix.IN_MODIFY != 0 {
+			last.modified = n.count
+		}
+		n.events[wd][name] = last
 	}
+}
+
+// wasModified reports whether the file was written under its real path after the event with the number since.
+func (n *notifier) wasModified(path string, since uint64) bool {
+	n.drain()
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.events[n.dirs[filepath.Dir(path)]][filepath.Base(path)].modified > since
 }
 
 // written reports whether a writer has changed the file and not yet closed it, or closed it after

@@ -36,5 +36,6 @@ func (n *notifier) Close() {
 	n.reading.Wait()
 }
 
-func (*notifier) drain() uint64               { return 0 }
-func (*notifier) written(string, uint64) bool { return false }
+func (*notifier) drain() uint64                   { return 0 }
+func (*notifier) wasModified(string, uint64) bool { return false }
+func (*notifier) written(string, uint64) bool     { return false }

@@ -14,7 +14,6 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"io"
-	"io/fs"
 	"log/slog"
 	"os"
 	"slices"
@@ -52,7 +51,9 @@ type Watcher struct {
 	notifier  atomic.Pointer[notifier] // set by Run
 	postponed sync.Map                 // a wait for each file name
 	forced    atomic.Bool              // see Force
-	arrivals  sync.Map                 // an arrival for each file name
+
+	trackedMu sync.Mutex          // guards tracked
+	tracked   map[string]*tracked // by name
 }
 
 // New returns a Watcher, which is inactive until Run is called. Directories that cannot be watched
@@ -87,6 +88,7 @@ func signal(c chan<- struct{}) {
 func (w *Watcher) Run(ctx context.Context, files func() []string, changed func()) error {
 	tick := time.NewTicker(w.poll)
 	defer tick.Stop()
+	defer w.Track(nil)
 	notices, err := w.newNotifier(func() { signal(w.events) })
 	if err != nil {
 		w.log.Warn("cannot watch directories; polling for changes instead", "err", err, "poll", w.poll)
@@ -102,7 +104,8 @@ func (w *Watcher) Run(ctx context.Context, files func() []string, changed func()
 		if err == nil {
 			watched = w.watchDirectories(notices, names, watched)
 		}
-		now := w.readAll(names)
+		w.observeAll()
+		now := readAll(names)
 		if w.writerFinished(names) || !slices.Equal(now, seen) {
 			seen = now
 			changed()
@@ -145,45 +148,15 @@ type content struct {
 	sum  [sha256.Size]byte // hash of the contents, or of the read error
 }
 
-func (w *Watcher) readAll(files []string) contents {
+func readAll(files []string) contents {
 	s := contents{}
-	isListed := map[string]bool{}
 	for _, name := range files {
-		info, hash := sum(name)
-		s = append(s, content{name, hash})
-		isListed[name] = true
-		if !w.hasArrived(name, info) {
-			w.arrivals.Store(name, arrival{info, hash})
-		}
-	}
-	for name := range w.arrivals.Range {
-		if !isListed[name.(string)] {
-			w.arrivals.Delete(name)
-		}
+		s = append(s, content{name, sum(name)})
 	}
 	return s
 }
 
-// arrival describes a file as Run first found it under a name, for example after a rename.
-type arrival struct {
-	info fs.FileInfo // nil if there was no file
-	sum  [sha256.Size]byte
-}
-
-func (w *Watcher) hasArrived(name string, info fs.FileInfo) bool {
-	a, ok := w.arrivals.Load(name)
-	return ok && os.SameFile(a.(arrival).info, info)
-}
-
-// WasRewrittenInPlace reports whether a file's contents have changed since Run first found that file under its name. A file
-// that is renamed into place is a new one.
-func (w *Watcher) WasRewrittenInPlace(name string) bool {
-	info, hash := sum(name)
-	a, ok := w.arrivals.Load(name)
-	return ok && os.SameFile(a.(arrival).info, info) && a.(arrival).sum != hash
-}
-
-func sum(name string) (fs.FileInfo, [sha256.Size]byte) {
+func sum(name string) [sha256.Size]byte {
 	h := sha256.New()
 	info, err := os.Stat(name)
 	switch {
@@ -196,7 +169,7 @@ func sum(name string) (fs.FileInfo, [sha256.Size]byte) {
 			fmt.Fprintf(h, "error %v", err)
 		}
 	}
-	return info, [sha256.Size]byte(h.Sum(nil))
+	return [sha256.Size]byte(h.Sum(nil))
 }
 
 func read(to io.Writer, name string) error {

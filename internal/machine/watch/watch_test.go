@@ -330,8 +330,8 @@ func TestCheckNeverBlocksOnNonRegularFile(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, name := range []string{dir, big, "/dev/zero", filepath.Join(dir, "none")} {
-		_, first := sum(name)
-		if _, second := sum(name); first != second {
+		first := sum(name)
+		if second := sum(name); first != second {
 			t.Errorf("two calls of sum(%s) differ, want equal results", name)
 		}
 	}

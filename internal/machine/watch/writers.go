@@ -69,7 +69,7 @@ func (w *Watcher) Read(name string, read func(string) ([]byte, error), inUse []b
 	return text[:end], nil
 }
 
-// Force calls read, during which no file counts as half-written. read must reread all files, so that
+// Force calls read, during which no file counts as half-written or rewritten. read must reread all files, so that
 // none is waiting afterwards. Calls must not overlap.
 func (w *Watcher) Force(read func()) {
 	w.forced.Store(true)
