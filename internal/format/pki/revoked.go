@@ -143,6 +143,20 @@ func (r *Revoked) addEntries(list *x509.RevocationList, issuer string) {
 	}
 }
 
+// LostList names the issuer of a list that the file was has, and the valid file now lacks. It returns "" if there is
+// none, or if was no longer fits cas.
+func LostList(was, now []byte, cas []*x509.Certificate) string {
+	before, _ := RevocationLists(was)
+	after, err := RevocationLists(now)
+	for _, list := range before {
+		isSuccessor := func(l *x509.RevocationList) bool { return bytes.Equal(l.RawIssuer, list.RawIssuer) }
+		if err == nil && !slices.ContainsFunc(after, isSuccessor) && new(Revoked).Add(was, cas) == nil {
+			return issuerName(list)
+		}
+	}
+	return ""
+}
+
 // Len returns the number of certificates.
 func (r *Revoked) Len() int { return len(r.set) }
 

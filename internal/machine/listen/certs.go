@@ -28,6 +28,8 @@ type Certs struct {
 	stale   atomic.Pointer[[]core.StaleFile]
 	opts    CertOptions
 
+	lostLists atomic.Pointer[[]core.WaitingFile] // see reloadRevoked
+
 	mu          sync.Mutex // guards the next five fields; handshakes never take it
 	automatic   Automatic  // nil without ACME
 	pairs       []*pair    // in configuration order
@@ -279,8 +281,10 @@ func (s *selection) getCertificate(hello *tls.ClientHelloInfo) (*tls.Certificate
 // Reread rereads every file, also those that are open for writing.
 func (c *Certs) Reread() { c.watch.Force(c.reload) }
 
-// Waiting returns the changed files that are still open for writing.
-func (c *Certs) Waiting() []core.WaitingFile { return c.watch.Waiting() }
+// Waiting returns the changed files that are still open for writing, or wait for Reread.
+func (c *Certs) Waiting() []core.WaitingFile {
+	return append(c.watch.Waiting(), c.filesWithLostLists()...)
+}
 
 // reload rereads every file. Valid changes apply from the next handshake. If a file is invalid, its
 // previous contents stay in use, and the error is logged once per distinct reason.
@@ -309,8 +313,7 @@ func (c *Certs) reload() {
 	authorities := c.authorities.reload(c.opts.Log, c.watch)
 	tickets := c.tickets.reload(c.opts.Log, c.watch)
 	staples := c.updateStaples()
-	c.revoked.add = addRevokedBy(c.authorities.value)
-	revoked := c.authorities.problem.reason == "" && c.revoked.reload(c.opts.Log, c.watch)
+	revoked := c.authorities.problem.reason == "" && c.reloadRevoked()
 	if fresh != nil || authorities || revoked || tickets || staples {
 		c.publish()
 	}

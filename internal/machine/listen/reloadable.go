@@ -21,6 +21,8 @@ type reloadable[T any] struct {
 	add   func(to T, file []byte) (T, error) // adds the contents of one file to a value
 	value T
 	texts [][]byte // of the files, as used for value
+	// mustWait, if not nil, reports whether a changed file is to keep its previous contents.
+	mustWait func(name string, was, now []byte) bool
 
 	problem fileProblem
 }
@@ -32,7 +34,11 @@ func (k *reloadable[T]) read(w *watch.Watcher) (changed bool, err error) {
 	texts := make([][]byte, len(k.files))
 	copy(texts, k.texts)
 	for i, f := range k.files {
-		texts[i], err = w.Read(f, readFile, texts[i], false)
+		was := texts[i]
+		texts[i], err = w.Read(f, readFile, was, false)
+		if err == nil && k.mustWait != nil && !bytes.Equal(was, texts[i]) && k.mustWait(f, was, texts[i]) {
+			texts[i] = was
+		}
 		if err == nil {
 			value, err = k.add(value, texts[i])
 		}
