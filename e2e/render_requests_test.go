@@ -29,7 +29,7 @@ type ruleRequest struct {
 func restrictedSpellings() (targets []string) {
 	for _, before := range []string{"/", "//", "/x/../", "/./", "/admin/public/../../", "/admin/public/%2e%2e%2f..;/", "/x/..%5c", `/\`, "/%2f", "/;a/"} {
 		for _, name := range []string{"admin", "ADMIN", "%61dmin", "%2541dmin", "%25%36%31dmin", "admin.", "admin%20", "t/a/keys", "t//a/Users", "t%2Fa%2Fkeys"} {
-			for _, after := range []string{"", "/", "/./x", "%2Fx", "%252fx", ";a/x", `\x`, "%3Fx", "?x", "/a%20b", ".json", "%2Ejson/", "%20.json.;a.b"} {
+			for _, after := range []string{"", "/", "/./x", "%2Fx", "%252fx", ";a/x", `\x`, "%3Fx", "?x", "/a%20b", ".json", "%2Ejson/", `.a\b;c.d`} {
 				targets = append(targets, before+name+after)
 			}
 		}

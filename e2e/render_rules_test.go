@@ -68,7 +68,8 @@ func ruleRequests() []ruleRequest {
 		{target: "/x/admin", want: "200"},
 		{target: "/t/a/users.json", want: "403"},
 		{target: "/t/a/users.json", from: unlisted, want: "200"},
-		{target: "/t/a/users.min.js", want: "200"},
+		{target: "/t/a/users.a%2Eb", want: "403"},
+		{target: "/t/a/users.a%2Fb", want: "403"},
 		{target: "/t/a/users.d/x", want: "200"},
 		{target: "/acme/secret.txt?a.b", want: "404"},
 		{target: "/push/admin.json", want: "403"},
@@ -221,6 +222,7 @@ routes:
   - { match: { query: { mode: debug } }, respond: 403 }
   - { match: { methods: [ POST, DELETE ] }, allow: 10.0.0.0/8 }
   - { match: { path: /staff, headers: { X-Role: admin }, query: { sub_page: "" } }, respond: 403 }
+  - { match: { path: /app/* }, rewrite: /* }
   - { match: { path: /inner, client: 127.0.0.0/8 }, respond: 202 }
   - { match: { path: /sync, query: { since: false }, headers: { X-Old: false } }, respond: 204 }
   - { match: { path: "/p/{pad}" }, key: { from: "{pad}", decode: true, lower: true } }
@@ -232,6 +234,7 @@ pools: { pads: { keeps: sessions, nodes: [ "%s" ] } }
 		{target: "/?mode=a&MODE=debug", want: "400"}, {target: "/?+mode[]=debug", want: "400"}, {target: "/?a;mode=debug", want: "400"}, {target: "/?a=1&a=2", want: "200"},
 		{target: "/staff?sub_page&sub_page=2", fields: "X-Role: admin", want: "403"}, {target: "/staff?sub.page", fields: "X-Role: admin", want: "400"},
 		{target: "/staff", fields: "X-Role: user\nX-Role: admin", want: "400"}, {target: "/staff", fields: "X_Role: admin", want: "400"},
+		{target: "/?[mode]=debug", want: "400"}, {target: "/app/staff?sub.page", want: "400"}, {target: "/app/staff", want: "200"},
 		{target: "/staff", fields: "X-Role: user", want: "200"}, {target: "/?sub.page", fields: "X-Role: user\nX-Role: admin", want: "200"},
 		{target: "/?amode=debug", want: "200"}, {target: "/sync", want: "204"}, {target: "/sync?a=since", want: "204"},
 		{target: "/sync?a&since", want: "200"}, {target: "/sync", fields: "X-Old: 1", want: "200"},

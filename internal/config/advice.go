@@ -58,7 +58,7 @@ func (d *decoder) advise(v value, code Code, a advice) {
 		if a.isCertain {
 			d.fail(v, code, strings.TrimPrefix(a.fix+"; to keep it as it is, write !!str before it", "; "), "%s", a.problem)
 		} else {
-			d.report(v, Diagnostic{Severity: Warning, Code: code, Message: a.problem, Fix: a.fix}, "%s")
+			d.report(v, Diagnostic{Severity: Warning, Code: code, Message: a.problem, Fix: a.fix}, "%s") // not d.warn, which would call advise
 		}
 		return struct{}{}
 	})

@@ -25,23 +25,29 @@ func TestRestrictionOfMethodsThatAPostEvadesIsAnError(t *testing.T) {
 		users + office + "{ match: { path: /v1/* }, rewrite: /*, pool: app }":                                       "routes[1]",
 		"{ match: { host: [ a.test, b.test ], methods: PUT }, " + office + "{ match: { host: b.test }, pool: app }": "routes[1]",
 
-		"{ match: { methods: [ POST, DELETE ] }, " + office + rest:                                      "",
-		writes + office + "{ match: { methods: POST }, pool: app }, " + rest:                            "",
-		writes + office + "{ match: { methods: [ GET, POST ] }, pool: app }":                            "",
-		writes + office + "{ match: { methods: POST }, respond: 403 }, " + rest:                         "",
-		writes + office + "{ allow: 10.1.0.0/16, pool: app }":                                           "",
-		writes + "rate: 5/s, " + office + "{ allow: 10.0.0.0/8, pool: app }":                            "",
-		writes + office + "{ pool: other }":                                                             "",
-		writes + "rate: 5/s, pool: app }, " + rest:                                                      "",
-		"{ match: { methods: [ TRACE, PURGE ] }, " + office + rest:                                      "",
-		users + office + "{ match: { path: /blog/* }, pool: app }":                                      "",
-		users + office + "{ match: { path: /users/*, methods: POST }, pool: app }, " + rest:             "",
-		users + office + "{ match: { path: /v1/* }, rewrite: /blog/*, pool: app }":                      "",
-		"{ match: { path: /users/me }, pool: app }, " + users + office + "{ respond: 404 }":             "",
-		"{ match: { host: a.test, methods: PUT }, " + office + "{ match: { host: b.test }, pool: app }": "",
+		users + office + "{ match: { path: /v1/* }, rewrite: /*, pool: app }, { respond: 404 }": "routes[1]",
+		users + office + "{ match: { path: /users/*, methods: POST }, pool: other }, " + rest:   "routes[2]",
+		users + office + "{ match: { path: /users/*, methods: POST }, respond: 405 }, " + rest:  "routes[2]",
+
+		"{ match: { path: /hook, methods: GET }, respond: 405 }, " + rest:                                 "",
+		writes + office + "{ match: { methods: [ GET, POST, PUT, PATCH, DELETE, OPTIONS ] }, pool: app }": "",
+		"{ match: { methods: [ POST, DELETE ] }, " + office + rest:                                        "",
+		writes + office + "{ match: { methods: POST }, pool: app }, " + rest:                              "",
+		writes + office + "{ match: { methods: [ GET, POST ] }, pool: app }":                              "",
+		writes + office + "{ match: { methods: POST }, respond: 403 }, " + rest:                           "",
+		writes + office + "{ allow: 10.1.0.0/16, pool: app }":                                             "",
+		writes + "rate: 5/s, " + office + "{ allow: 10.0.0.0/8, pool: app }":                              "",
+		writes + office + "{ pool: other }":                                                               "",
+		writes + "rate: 5/s, pool: app }, " + rest:                                                        "",
+		"{ match: { methods: [ TRACE, PURGE ] }, " + office + rest:                                        "",
+		users + office + "{ match: { path: /blog/* }, pool: app }":                                        "",
+		users + office + "{ match: { path: /users/*, methods: POST }, pool: app }, " + rest:               "",
+		users + office + "{ match: { path: /v1/* }, rewrite: /blog/*, pool: app }":                        "",
+		"{ match: { path: /users/me }, pool: app }, " + users + office + "{ respond: 404 }":               "",
+		"{ match: { host: a.test, methods: PUT }, " + office + "{ match: { host: b.test }, pool: app }":   "",
 	} {
 		got := bypassOf(t, routes)
-		if (got == "") != (want == "") || (want != "" && !strings.Contains(got, "put a copy of "+want+" with methods: POST")) {
+		if (got == "") != (want == "") || (want != "" && !strings.Contains(got, "give "+want+" and each other open route")) {
 			t.Errorf("routes %s: error %q, want one for the POSTs of %q", routes, got, want)
 		}
 	}

@@ -245,7 +245,11 @@ func pathsWithin(paths []*modelPath) map[[2]*modelPath]bool {
 // restrictsPage reports whether p restricts a page, or the one whose format it names for Rails.
 func (p *modelPath) restrictsPage(page string) bool {
 	bare, hasFormat := strings.CutSuffix(page, ".json")
-	return p.restricts.MatchString(page) || (hasFormat && !strings.HasSuffix(bare, "/") && p.restricts.MatchString(bare))
+	hasFormat = hasFormat && !strings.HasSuffix(bare, "/")
+	if strings.HasPrefix(p.yaml, "path_regex") { // for an expression, the format begins at the segment's first dot
+		hasFormat = hasFormat && path.Ext(bare) == ""
+	}
+	return p.restricts.MatchString(page) || (hasFormat && p.restricts.MatchString(bare))
 }
 
 // violates reports whether route own has given a stranger a page that route i restricts.

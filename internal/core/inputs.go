@@ -6,9 +6,9 @@ type Input struct {
 	Name string    // in lower case for a header field
 }
 
-// Inputs lists the inputs by which the routes of a listener may decide a restriction or a tenant. Package route builds and reads it.
+// Inputs lists the inputs that a listener's routes match, set in a rewrite, or take a tenant from. Package route builds and reads it.
 type Inputs struct {
-	Params     map[string][]Input // by the form of the name that is equal for all its spellings
+	Params     map[string][]Input // by the part of the name that is equal in all its spellings
 	Fields     []Input            // header fields and cookies
-	HasTenants bool               // some route with an input leads to a pool of data
+	HasTenants bool               // a route that has an input leads to a pool of data
 }

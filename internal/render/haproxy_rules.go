@@ -69,7 +69,9 @@ func (h *haproxy) guards(l *core.Listener, matches []haproxyMatch) {
 		if !m.ok {
 			continue
 		}
-		h.rejectAmbiguousInputs(r, m)
+		if decidesRestriction(l.Routes[i:]) {
+			h.rejectAmbiguousInputs(r, unrouted+notExempt+m.host)
+		}
 		if route.Restricts(r) {
 			h.guard(l, i+1, m)
 		}

@@ -55,9 +55,13 @@ func (h *haproxy) guardRewritten(l *core.Listener, number int, steps []int, matc
 	for _, j := range steps {
 		r := l.Routes[j]
 		m := &matches[j]
-		when := routedTo(number) + " !{ var(txn.roost_excepted) -m found }" + m.host + m.rest
+		if !m.ok {
+			continue
+		}
+		when := routedTo(number) + " !{ var(txn.roost_excepted) -m found }" + m.host
+		h.rejectAmbiguousInputs(r, when)
+		when += m.rest
 		switch {
-		case !m.ok:
 		case route.Restricts(r):
 			status := uint16(403)
 			if r.Reply != nil {

@@ -25,8 +25,7 @@ const (
 	padding    = `(?:[.\x00-\x20\x85\xa0]|` + escape + `(?:2e|0[1-9a-f]|1[0-9a-f]|20|85|a0))*+`
 	dot        = `(?:[.]|` + escape + `2e)`
 	dotSegment = separator + dot + `{1,2}` + segmentEnd
-	// extension matches padding with a dot, and the text up to the next dot or the end of the segment.
-	extension = `(?=(?:[\x00-\x20\x85\xa0]|` + escape + `(?:[01][0-9a-f]|20|85|a0))*+` + dot + `)` + padding + `(?:(?!` + boundary + `)[^.?])++`
+	extension  = dot + `[^/?]*+`
 	// leadingHost matches what a node that parses the target as a relative URL takes for a host.
 	leadingHost = `(?:[/\x5c]{2,}+[^/\x5c?\x23]*+)?`
 	// nestedEscape matches an escape whose hex digits are encoded too. It could stand for anything.
@@ -63,9 +62,9 @@ func resemblingPaths(m *core.Match) (exprs []string, ok bool) {
 				names = append(names, encodings(strings.TrimRight(name, "."), escape, true))
 			}
 			name := "(?:" + strings.Join(names, "|") + ")"
-			atEnd, anywhere := "", ""
+			var atEnd, anywhere string
 			if s.CoversExtension {
-				atEnd = "(?:" + extension + "(?=" + padding + separator + "*+" + pathEnd + "))?"
+				atEnd = "(?:" + extension + "(?=" + separator + "*+" + pathEnd + "))?"
 				anywhere = "(?:" + extension + ")?"
 			}
 			byPosition += separator + "++" + name + atEnd + padding

@@ -13,7 +13,7 @@ func TestExplainNamesTheRegexpThatMatches(t *testing.T) {
 	t.Setenv("HUSH", "4711")
 	cfg, diags := config.Parse("test.yaml", []byte(`
 routes:
-  - { match: { path_regex: '[.]sql$' }, respond: 404 }
+  - { match: { path_regex: [ '[.]sql$', '^/dump$' ] }, respond: 404 }
   - { match: { path_regex: [ '^/a', '^/b[0-9]', '^/c/${HUSH}' ] } }
 pools: { app: { nodes: [ "a:1" ] } }
 `))
@@ -27,7 +27,7 @@ pools: { app: { nodes: [ "a:1" ] } }
 	for url, want := range map[string]string{
 		"/x.sql":    "by the regular expression [.]sql$",
 		"/x.SQL;a":  "a node could read it as one that the route restricts",
-		"/x.sql.gz": "a node could read the path as /x.sql, which route respond restricts; give a public file an earlier route",
+		"/dump.gz": "a node could read the path as /dump, which route respond restricts; give a public file an earlier route",
 		"/%621":     "by the regular expression ^/b[0-9]",
 		"/c/4711":   "by the regular expression ^/c/${HUSH}",
 	} {

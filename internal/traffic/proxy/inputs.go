@@ -13,5 +13,5 @@ func (x *Exchange) checkInputs(rt *core.Route) (reply LocalReply, ok bool) {
 		return LocalReply{}, true
 	}
 	x.Record.Cause = in.Name // from the configuration, so it is no client's text
-	return LocalReply{400, "value_ambiguous", "a parameter, header or cookie that decides a restriction or a tenant has several values or another spelling; send it once"}, false
+	return LocalReply{400, "value_ambiguous", "a parameter, header or cookie that decides a restriction or a tenant has several readings; send it once, in one spelling, and with ; as %3B"}, false
 }

@@ -28,6 +28,7 @@ func TestInputThatDecidesARestrictionMustHaveOneReading(t *testing.T) {
 	checkReplies(t, `
   - { match: { path: /wiki/*, query: { action: delete } }, allow: 192.168.0.0/16, pool: app }
   - { match: { path: /wiki/*, query: { debug_mode: "" } }, respond: 403 }
+  - { match: { path: /wiki/*, query: { "f[role]": admin } }, respond: 403 }
   - { match: { path: /staff, headers: { X-Role: admin } }, allow: 192.168.0.0/16, pool: app }
   - { match: { path: /docs/*, query: { page: public } }, pool: app }
   - { match: { path: /docs/help }, rewrite: "/docs?page=help", pool: app }
@@ -35,17 +36,18 @@ func TestInputThatDecidesARestrictionMustHaveOneReading(t *testing.T) {
   - { match: { path: /login, query: { step: password } }, rate: 5/min, pool: app }
   - { match: { path: /w/* }, rewrite: /wiki/*, pool: app }
   - { match: { path: /shop, query: { tag: new } }, pool: cache }
-  - { match: { path: /list }, rewrite: "/items?limit=10", pool: app }
+  - { match: { path: /list }, rewrite: "/items?limit=10", rate: 100/s, pool: app }
   - { pool: app }`, map[string][]string{
 		"address_forbidden": {"/wiki?action=delete", "/wiki?action=delete&action=view", "/staff | X-Role: admin"},
 		"value_ambiguous": {
 			"/wiki?action=view&action=delete", "/wiki?action&x&%61ction=delete", "//WIKI/a?action=view&action=delete", "/wiki.php?action=view&action=delete",
 			"/wiki?ACTION=delete", "/wiki?+action=delete", "/wiki?action%5B%5D=delete", "/wiki?action%00x=delete", "/wiki?x=1;action=delete", "/wiki?action=delete;",
+			"/wiki?[action]=delete", "/wiki?action]=delete", "/wiki?action=view&%5Daction=delete", "/wiki?debug_mode[x]=1", "/wiki?debug[mode=1", "/wiki?f[role]x=admin",
 			"/wiki?debug.mode=1", "/w/a?action=view&action=delete", "/docs?page=public&page=secret", "/docs/help?page=secret", "/login?step=name&step=password",
 			"/staff | X-Role: user | X-Role: admin", "/staff | X_Role: admin", "/staff | X-Role: user | x_role: admin",
 		},
 		"": {
-			"/wiki?action=view", "/wiki?action=view&action=v%69ew", "/wiki?action=view&tag=a&tag=b", "/wiki?actions=delete&action[x]=1", "/blog?action=a&action=b",
+			"/wiki?action=view", "/wiki?action=view&action=v%69ew", "/wiki?action=view&tag=a&tag=b", "/wiki?actions=delete&action_id=1&_action=1", "/wiki?f[role]=user&f[size]=1&debug_mode2", "/wiki?action=a%3Bb", "/blog?action=a&action=b",
 			"/docs?page=public", "/docs/help?page=help", "/shop?tag=new&tag=old", "/list?limit=50", "/staff | X-Role: user | X-Role: user", "/ | X-Role: user | X-Role: admin",
 		},
 	})
@@ -57,6 +59,16 @@ func TestRepeatedParameterIsFoundAmongIndexedValues(t *testing.T) {
 		routes += fmt.Sprintf("  - { match: { query: { org: o%d } }, allow: 192.168.0.0/16, pool: app }\n", i)
 	}
 	checkReplies(t, routes+"  - { pool: app }", map[string][]string{"value_ambiguous": {"/?org=other&org=o17"}, "": {"/?org=other"}})
+}
+
+func TestRequestWithManyAmbiguousInputsIsRefusedWithoutASearch(t *testing.T) {
+	routes, query := "", ""
+	for i := range 9 {
+		routes += fmt.Sprintf("  - { match: { path: /shop, query: { p%d: v } }, pool: app }\n", i)
+		query += fmt.Sprintf("P%d&", i)
+	}
+	checkReplies(t, routes+"  - { match: { path: /login }, rate: 5/s, pool: app }\n  - { pool: app }",
+		map[string][]string{"value_ambiguous": {"/?" + query}, "": {"/?" + query[len("P0&"):]}})
 }
 
 func TestInputThatNamesATenantMustHaveOneReading(t *testing.T) {
@@ -71,7 +83,7 @@ func TestInputThatNamesATenantMustHaveOneReading(t *testing.T) {
 		"key_missing": {"/header | X_Org: a"},
 		"value_ambiguous": {
 			"/query?db=a&db=b", "/query?db=big&db=b", "/query?db=a&DB=b", "/header | X-Org: a | X-Org: b", "/header | X-Org: a | X_Org: b",
-			"/cookie | Cookie: org=a; org=b", "/cookie | Cookie: org=a | Cookie: org=b", "/either?db=a | X_Org: b", "/t/a?db=b",
+			"/cookie | Cookie: org=a; org=b", "/cookie | Cookie: ORG=b; org=a", "/query?db=a&[db]=b", "/cookie | Cookie: org=a | Cookie: org=b", "/either?db=a | X_Org: b", "/t/a?db=b",
 		},
 		"": {
 			"/query?db=a&db=%61", "/query?db=a&x=1&x=2", "/header?db=a&db=b | X-Org: a | X-Org: a", `/cookie | Cookie: x=1; org=a; x=2; org="a"`,

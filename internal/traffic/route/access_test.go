@@ -89,10 +89,10 @@ func TestExceptionTakesAnEncodedSlashIfItAlsoMatchesTheDecodedPath(t *testing.T)
 		t.Fatal(err)
 	}
 	for _, exception := range []*core.Route{byPatterns, byRegexp} {
-		lv := listenerWith(concealing(routeFor(t, "/@acme/secret")), exception, restricted(&core.Route{}))
+		lv := listenerWith(concealing(routeFor(t, "/@acme/secret")), routeFor(t, "/@other/*"), exception, restricted(&core.Route{}))
 		for want, targets := range map[bool]string{
 			true:  `/@acme/ui /@acme%2fui /@acme%2Fu%20i`,
-			false: `/@acme%2Fsecret /@acme/ui/settings /@acme%2Fui/settings /@acme%2Fui%252Fsettings /@acme%2F.. /@acme%2F /@acme%2Fui;x /@acme%2Fui%5Csettings`,
+			false: `/@acme%2Fsecret /@other%2Fui /@acme/ui/settings /@acme%2Fui/settings /@acme%2Fui%252Fsettings /@acme%2F.. /@acme%2F /@acme%2Fui;x /@acme%2Fui%5Csettings`,
 		} {
 			for target := range strings.FieldsSeq(targets) {
 				r := request("GET", "h", target, nil)

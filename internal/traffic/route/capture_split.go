@@ -55,9 +55,9 @@ func splitOf(capture string, following []core.Segment) captureSplit {
 	return splitInPlace
 }
 
-// matchesDecoded reports whether the route of r also matches the path with a slash for each %2F, and nodes can find no
+// takesDecoded reports whether rt, the route of r, would also get the path with a slash for each %2F, and nodes can find no
 // further reading. The client could then send that path as well. The path must have no dot segment.
-func matchesDecoded(rt *core.Route, r *core.Request) bool {
+func (s *matcher) takesDecoded(lv *core.ListenerView, rt *core.Route, r *core.Request) bool {
 	if rt.Rewrite != nil || !strings.Contains(r.Path, "%2F") { // a rewrite may treat the two paths differently
 		return false
 	}
@@ -70,7 +70,9 @@ func matchesDecoded(rt *core.Route, r *core.Request) bool {
 	}
 	decoded := *r
 	decoded.Path = decodeSlashes(r.Path, r.Scratch)
-	return !strings.Contains(decoded.Path, "//") && matchesPaths(&rt.Match, withAllPatterns(0, rt), &decoded)
+	search := matcher{beforeRedirect: s.beforeRedirect, mode: assuming, rewriter: s.rewriter, rewriterPlace: s.rewriterPlace}
+	first, _ := search.first(lv, &decoded)
+	return first == rt && !strings.Contains(decoded.Path, "//") && matchesPaths(&rt.Match, withAllPatterns(0, rt), &decoded)
 }
 
 // decodeSlashes replaces each %2F in path. The result lies behind the text in scratch, which may hold path itself.

@@ -1,8 +1,8 @@
 package route
 
 // Rails and other frameworks take a final extension for a format, and serve /users for /users.json. A route that conceals its
-// pages therefore covers the last name of each pattern with any extension. A rate limit does not, because /login.css would use
-// up the requests that /login allows.
+// pages therefore covers the last name of each pattern with any extension. That may have further dots, because the normal form
+// of /users.a%2Eb has them too. A rate limit covers no extension, because /login.css would use up the requests that /login allows.
 
 import (
 	"slices"
@@ -22,45 +22,50 @@ func coverExtension(pattern []core.Segment) {
 	}
 }
 
-// cutExtension returns a segment without its final extension. ok is false if it has none, or no name before it.
-func cutExtension(segment string) (name string, ok bool) {
-	end := 0
-	lastDot := 0
-	for i := 0; i < len(segment); {
-		c, n := decodeFully(segment[i:])
-		if c == '.' {
-			lastDot = i
-		} else if !isPaddingByte(c) {
-			end = lastDot
-		}
-		i += n
-	}
-	return segment[:end], end > 0
-}
-
-// isFinalExtension reports whether rest, which follows a dot in a path, may be the extension with which the path ends.
-func isFinalExtension(rest string, dotted bool) bool {
-	hasText := false
-	hasDot := false
-	for rest != "" {
-		c, n := decodeFully(rest)
-		if c == '/' || c == '\\' || beginsSuffix(c) {
-			break
-		}
-		hasDot = hasDot || c == '.'
-		if hasDot && (!hasText || !isPaddingByte(c)) { // a later dot begins the extension
+// hasExtension reports whether a segment consists of name, a dot, and any further text. It compares as sameName does.
+func hasExtension(segment, name string) bool {
+	for name != "" && segment != "" {
+		got, n := decodeFully(segment)
+		want, m := decodeFully(name)
+		if lower(got) != lower(want) {
 			return false
 		}
-		hasText = hasText || !isPaddingByte(c)
-		rest = rest[n:]
+		segment, name = segment[n:], name[m:]
 	}
-	return hasText && (&splitter[string]{rest: rest, ambiguous: dotted}).mayEnd()
+	if segment == "" {
+		return false
+	}
+	next, _ := decodeFully(segment)
+	return next == '.'
 }
 
-// WithoutExtension returns a normalized path without the extension of its last segment. ok is false if it has none.
+// isInLastSegment reports whether some node finds no segment after the one that s has reached. Rails does not decode an
+// extension, so only a plain slash ends that segment.
+func (s splitter[T]) isInLastSegment() bool {
+	for len(s.rest) > 0 && s.rest[0] != '/' && !s.ambiguous {
+		c, n := decodeFully(s.rest)
+		s.ambiguous = beginsSuffix(c)
+		s.rest = s.rest[n:]
+	}
+	return s.ambiguous || s.mayEnd()
+}
+
+// indexDot returns the start and the end of the first dot in a segment, however it is encoded, or -1.
+func indexDot(segment string) (at, after int) {
+	for at < len(segment) {
+		c, n := decodeFully(segment[at:])
+		if c == '.' {
+			return at, at + n
+		}
+		at += n
+	}
+	return -1, -1
+}
+
+// WithoutExtension returns a normalized path up to the first dot after the name in its last segment. ok is false if there is none.
 func WithoutExtension(path string) (bare string, ok bool) {
 	path = strings.TrimRight(path, "/")
-	start := strings.LastIndexByte(path, '/') + 1
-	name, ok := cutExtension(path[start:])
-	return path[:start+len(name)], ok
+	start := min(strings.LastIndexByte(path, '/')+2, len(path))
+	dot := strings.IndexByte(path[start:], '.')
+	return path[:start+max(dot, 0)], dot >= 0
 }

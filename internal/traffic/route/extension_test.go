@@ -14,8 +14,9 @@ func concealing(rt *core.Route) *core.Route {
 }
 
 func TestConcealingRouteCoversAFinalExtension(t *testing.T) {
-	const users = `/users.json /users.csv/ //USERS.JSON /users%2Ejson /users%252ejson /users..json /users.json. /users.json;v=1 /users.json/x/.. //x/users.json`
-	const others = `/users-guide /users2.json /users.min.js /users.json/x /x/users.json /.json /.well-known`
+	const users = `/users.json /users.csv/ //USERS.JSON /users%2Ejson /users%252ejson /users..json /users.json. /users.json;v=1 /users.json/x/.. //x/users.json
+		/users.a%2Eb /users.a%252Eb /users.a%2Fb /users.a\b /users.a%2Fb;c/d`
+	const others = `/users-guide /users2.json /users.json/x /x/users.json /.json /.well-known`
 	for _, c := range []struct{ pattern, refused, open string }{
 		{"/users/*", users, others},
 		{"/users", users, others},
@@ -25,6 +26,8 @@ func TestConcealingRouteCoversAFinalExtension(t *testing.T) {
 		{"~^/users/", users, others},
 		{"/t/{tenant}/export", "/t/a/export.csv /t/a.b/export.csv", "/t.csv /t/a.csv /t.x/a/export"},
 		{"/users/{id}", "/users/1.json", "/users.json"},
+		{"/tool.v1.php", "/tool.v1.php.json /tool.v1.php%252Ea.b", "/tool.v1.json /tool.json"},
+		{`~\.config$`, "/web.config", "/js/app.config.js"},
 		{"/.env", "/.env.local", "/.envrc"},
 		{"/", "/", "/.json /index.html"},
 		{"~^/$", "/", "/.json /index.html"},

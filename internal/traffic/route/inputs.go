@@ -4,20 +4,24 @@ package route
 // also accept other spellings of a name. If such an input decides a restriction or a tenant, a request must have only one reading of it.
 
 import (
-	"slices"
 	"strings"
 
 	"roost/internal/core"
 	"roost/internal/traffic/protocol/h1"
 )
 
-// usualInputs is the number of inputs of one route or request that can be compared without an allocation.
-const usualInputs = 8
+const (
+	// usualInputs is the number of inputs of one route or request that can be compared without an allocation.
+	usualInputs = 8
+	// maxSearches limits the inputs with several readings for which the routes are searched. A request with more is refused.
+	maxSearches = 8
+)
 
 // inputUse is a route's use of an input.
 type inputUse struct {
 	core.Input
 	matters disagreement
+	isSet   bool // the route's rewrite sets the input
 }
 
 // appendInputs appends the inputs that select rt, that its rewrite sets, or that name its tenant.
@@ -29,7 +33,7 @@ func appendInputs(dst []inputUse, rt *core.Route) []inputUse {
 		for query != "" {
 			var name string
 			name, _, query = cutParam(query)
-			dst = append(dst, inputUse{core.Input{From: core.FromQuery, Name: name}, onValue})
+			dst = append(dst, inputUse{core.Input{From: core.FromQuery, Name: name}, onValue, true})
 		}
 	}
 	if rt.HasTenants {
@@ -44,7 +48,7 @@ func appendConditions(dst []inputUse, from core.KeySource, conditions []core.Fie
 		if conditions[i].Exact != "" {
 			matters |= onValue
 		}
-		dst = append(dst, inputUse{core.Input{From: from, Name: conditions[i].Name}, matters})
+		dst = append(dst, inputUse{core.Input{From: from, Name: conditions[i].Name}, matters, false})
 	}
 	return dst
 }
@@ -57,7 +61,7 @@ func appendKeyInputs(dst []inputUse, rt *core.Route) []inputUse {
 	for i := range rt.Keys {
 		for j := range rt.Keys[i].Ops {
 			if in, ok := inputOf(&rt.Keys[i].Ops[j]); ok {
-				dst = append(dst, inputUse{in, matters})
+				dst = append(dst, inputUse{in, matters, false})
 			}
 		}
 	}
@@ -87,7 +91,7 @@ func IndexInputs(routes []*core.Route) *core.Inputs {
 			switch {
 			case listed[in]:
 			case in.From == core.FromQuery:
-				name := string(appendFolded(nil, in.Name))
+				name := string(firstWord(appendFolded(nil, in.Name)))
 				x.Params[name] = append(x.Params[name], in)
 			default:
 				x.Fields = append(x.Fields, in)
@@ -124,19 +128,9 @@ func FindAmbiguousInput(lv *core.ListenerView, own *core.Route, r *core.Request,
 	if len(x.Params) == 0 {
 		return core.Input{}, false
 	}
-	compared := make([]core.Input, 0, usualInputs) // so that a name that is repeated many times is compared only once
-	for rest := query; rest != ""; {
-		var name string
-		name, _, rest = cutParam(rest)
-		var buf [maxFolded]byte
-		for _, in := range x.Params[string(appendFolded(buf[:0], name))] {
-			if slices.Contains(compared, in) {
-				continue
-			}
-			compared = append(compared, in)
-			if s.decides(in, compareParams(in.Name, query)) {
-				return in, true
-			}
+	for _, v := range appendParamReadings(make([]readings, 0, usualInputs), x.Params, query) {
+		if in := (core.Input{From: core.FromQuery, Name: v.name}); s.decides(in, v.disagreement()) {
+			return in, true
 		}
 	}
 	return core.Input{}, false
@@ -147,43 +141,51 @@ type inputSearch struct {
 	lv        *core.ListenerView
 	sent      *core.Request
 	rewritten *core.Request // nil if the request's route has no rewrite
+	searches  int
 }
 
 // decides reports whether nodes may disagree on an input that matters for the request, before or after its rewrite.
 func (s *inputSearch) decides(in core.Input, d disagreement) bool {
-	return d != agreed && (s.decidesFor(s.sent, in, d) || (s.rewritten != nil && s.decidesFor(s.rewritten, in, d)))
+	if d == agreed {
+		return false
+	}
+	s.searches++
+	return s.searches > maxSearches || s.decidesFor(s.sent, in, d) || (s.rewritten != nil && s.decidesFor(s.rewritten, in, d))
 }
 
-// decidesFor follows the routes that r could reach with any value of an input. It reports whether one of them depends on the input,
-// and that route or a later one has a restriction or tenants.
+// decidesFor follows the routes that r could reach with any parameters and headers. It reports whether one of them depends on
+// the input, and that route or a later one has a restriction or tenants. A rate limit does not depend on what a rewrite sets.
 func (s *inputSearch) decidesFor(r *core.Request, in core.Input, d disagreement) bool {
 	anyValue := *s.lv
 	anyValue.ByValue = nil
 	other := *r
 	var search matcher
-	matters := false
+	var isRead, isSet bool // by some route so far
 	for rt, c := range search.candidates(&anyValue, r, 0) {
 		m := &rt.Match
-		depends := dependsOn(rt, in, d)
-		mayMatch := matchesConditions(m, r) || (depends && MatchesMethod(m.Methods, r.Method) && MatchesClient(m, r.Client))
-		if !mayMatch || (len(m.Paths) > 0 && !resemblesAny(c.patterns(m), r.Path, search.formOf(r))) {
+		if !MatchesMethod(m.Methods, r.Method) || !MatchesClient(m, r.Client) {
 			continue
 		}
-		matters = matters || depends
-		if matters && (Restricts(rt) || rt.HasTenants) {
+		if len(m.Paths) > 0 && !resemblesAny(c.patterns(m), r.Path, search.formOf(r)) {
+			continue
+		}
+		depends := false
+		for _, use := range appendInputs(make([]inputUse, 0, usualInputs), rt) {
+			if use.Input == in && use.matters&d != 0 {
+				depends = true
+				isRead = isRead || !use.isSet
+				isSet = isSet || use.isSet
+			}
+		}
+		if (isRead && Restricts(rt)) || ((isRead || isSet) && (Conceals(rt) || rt.HasTenants)) {
 			return true
 		}
 		hasPath := len(m.Paths) == 0 || (search.formOf(r) == plainPath && matchesPaths(m, c, &other))
-		mayBeSkipped := r == s.rewritten || m.JSON != nil || (s.lv.Settings.RedirectPort != 0 && !rt.NamesListener)
-		if !depends && hasPath && !mayBeSkipped {
+		hasConditions := len(m.Query)+len(m.Fields)+len(m.JSON) > 0
+		mayBeSkipped := r == s.rewritten || (s.lv.Settings.RedirectPort != 0 && !rt.NamesListener)
+		if hasPath && !depends && !hasConditions && !mayBeSkipped {
 			return false
 		}
 	}
 	return false
-}
-
-// dependsOn reports whether a disagreement on an input matters to rt.
-func dependsOn(rt *core.Route, in core.Input, d disagreement) bool {
-	uses := appendInputs(make([]inputUse, 0, usualInputs), rt)
-	return slices.ContainsFunc(uses, func(use inputUse) bool { return use.Input == in && use.matters&d != 0 })
 }
