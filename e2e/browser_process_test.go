@@ -8,6 +8,11 @@ import (
 	"roost/internal/testkit/waittest"
 )
 
+// unusedBrowserFeatures start renderer processes that show no page of a test: for the address bar and toolbar of each window, even
+// in a headless browser, and a spare one. Chromium ignores names that it does not have.
+const unusedBrowserFeatures = "WebUIOmniboxPopup,WebUIOmniboxAimPopup,WebUIOmniboxFullPopup,InitialWebUI,WebUIReloadButton," +
+	"PreloadTopChromeWebUI,SpareRendererForSitePerProcess"
+
 // browse opens a page in a Chromium that resolves no names and accepts any certificate. The page's console goes to stderr.
 func browse(t testing.TB, url string) *child {
 	t.Helper()
@@ -20,7 +25,8 @@ func browserCommand(t testing.TB, url, ip string) *exec.Cmd {
 	path := program(t, "chromium", "chromium-browser", "google-chrome")
 	args := []string{"--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking", "--disable-component-update",
 		"--disable-sync", "--disable-dev-shm-usage", "--no-proxy-server", "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE " + ip,
-		"--ignore-certificate-errors", "--enable-logging=stderr", "--user-data-dir=" + profile(t), "--remote-debugging-port=0"}
+		"--ignore-certificate-errors", "--enable-logging=stderr", "--user-data-dir=" + profile(t), "--remote-debugging-port=0",
+		"--disable-features=" + unusedBrowserFeatures}
 	if os.Geteuid() == 0 {
 		args = append(args, "--no-sandbox") // Chromium's sandbox refuses to run as root
 	}
