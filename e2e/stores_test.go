@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"net/http"
+	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
@@ -27,7 +28,9 @@ log: { level: error, accesslog: { disabled: true } }
 storage: { filesystem: { rootdirectory: %q } }
 http: { addr: %q, secret: the same everywhere }
 `, r.dir, r.addr))
-	r.child = start(t, exec.Command(program(t, "docker-registry"), "serve", config))
+	cmd := exec.Command(program(t, "docker-registry"), "serve", config)
+	cmd.Env = append(os.Environ(), "GOGC=1000") // it allocates much for each request, and keeps little
+	r.child = start(t, cmd)
 	r.listens(t, r.addr)
 }
 
