@@ -30,7 +30,7 @@ func packages() (dirs []string, err error) {
 }
 
 // longTests returns the tests in dir that -short may change.
-func longTests(dir string) ([]string, error) { return testsUsing(dir, "Short") }
+func longTests(dir string) ([]string, error) { return testsUsing(dir, "testing.Short") }
 
 // propertyTests returns the tests in dir that the seed may change. Package storetest uses it too.
 func propertyTests(dir string) ([]string, error) {
@@ -38,15 +38,22 @@ func propertyTests(dir string) ([]string, error) {
 }
 
 // testsUsing returns the tests in dir that mention one of the identifiers, directly or through
-// other declarations of the test files. It compares only names, so it may return too many.
+// other declarations of the test files. An identifier may be qualified, as in "testing.Short". It
+// compares only names, so it may return too many.
 func testsUsing(dir string, identifiers ...string) (tests []string, err error) {
 	files, _ := filepath.Glob(filepath.Join(dir, "*_test.go"))
 	users := map[string][]string{} // by identifier, the declarations that mention it
 	var all []string
 	declare := func(name string, body ast.Node) {
 		ast.Inspect(body, func(n ast.Node) bool {
-			if id, ok := n.(*ast.Ident); ok {
-				users[id.Name] = append(users[id.Name], name)
+			switch n := n.(type) {
+			case *ast.Ident:
+				users[n.Name] = append(users[n.Name], name)
+			case *ast.SelectorExpr:
+				if pkg, ok := n.X.(*ast.Ident); ok {
+					qualified := pkg.Name + "." + n.Sel.Name
+					users[qualified] = append(users[qualified], name)
+				}
 			}
 			return true
 		})

@@ -127,7 +127,7 @@ func FuzzByVariable(f *F) { use(cases) }
 func TestQuick(t *T) { other() }
 func outer() { inner() }
 func inner() { testing.Short(); outer() }
-func other() {}
+func other() { use(command.Short) }
 func (x X) size() { inner() }
 var cases = map[string]func(){"a": inner}
 `
