@@ -66,12 +66,19 @@ var (
 		"./internal/format/textfile", "./internal/plan/health", "./internal/plan/edits/intent", "./internal/plan/loads",
 		"./internal/plan/tables/moves", "./internal/plan/tables/place", "./internal/plan/tables/preview", "./internal/render",
 		"./internal/services/lifecycle", "./internal/traffic/engine/conncount", "./internal/traffic/protocol/h1", "./internal/traffic/protocol/h2",
-		"./internal/traffic/protocol/mqtt", "./internal/traffic/protocol/redirect", "./internal/traffic/route", "./internal/config/unreachable"}
+		"./internal/traffic/protocol/mqtt", "./internal/traffic/protocol/redirect", "./internal/traffic/route", "./internal/config/unreachable",
+		"./internal/config/layout", "./internal/core/groupnames", "./internal/format/dockerrun", "./internal/format/htpasswd",
+		"./internal/plan/catchup", "./internal/plan/edits/replica", "./internal/plan/health/outage", "./internal/plan/health/outlier",
+		"./internal/plan/membership", "./internal/plan/tables/rollout", "./internal/plan/tenants"}
 
-	// sequentialTests are the same for single tests of other packages: each runs in one goroutine.
+	// sequentialTests are the same for single tests of other packages: each runs in one goroutine, or
+	// plays independent cases side by side.
 	sequentialTests = map[string][]string{
 		"./guards": {"TestLinksInDocsResolve", "TestPagesNamedOutsideTheManualExist", "TestTheArchitecturePageListsEveryFolder", "TestTidy", "TestArchitecture",
 			"TestRootPackageDependsOnlyOnPurePackages"},
+		"./sim/scenes": {"TestPromisesHold", "TestShortSilenceOrIsolationLogsNobodyOut"},
+		"./sim/scenes/play": {"TestPromisesFindPlantedFaults", "TestRunWithOpenConnectionsRepeatsExactly", "TestRunsRepeatExactly",
+			"TestCalmPoolsDoNoHarm", "TestMeasuresShowUnavoidableHarm"},
 		"./internal/cli/top": {"FuzzScreen"},
 		"./internal/plan/control": {"TestProbesAreNotLeftToPeersThatDoNotReport", "TestPreviewMatchesTheAppliedChange",
 			"TestFailureReportsOfFiftyBalancersAreMergedOnce", "TestThousandNodeFailuresAreReportedTogether",
