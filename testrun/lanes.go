@@ -34,6 +34,39 @@ var (
 		"TestContainerIsDeployedTenTimesUnderLoad",
 	}
 
+	// waitingTests take over ten seconds, and use under a quarter of a core. They have workers of their own, so that the
+	// cores do not idle while these tests wait.
+	waitingTests = []string{
+		"TestAnAgentStartsAServiceWithItsFirstRequest",
+		"TestBalancersShareTheLoadsOfTheirNodes",
+		"TestConsulSourceHonoursChecksTokensAndDNS",
+		"TestContainersOfPodmanGetTrafficWhileTheyAreHealthy",
+		"TestDocumentedKubernetesRoleIsSufficient",
+		"TestDrainWhenIdleWaitsForKeysInUse",
+		"TestFloatingAddressIsNotAdvertised",
+		"TestFnlbNodeTableIsSharedAndSurvivesRestarts",
+		"TestGroupsOfRealClientsStayTogether",
+		"TestHAProxyDrainsANodeWithoutAReload",
+		"TestHungServiceUsesTheFallbackOfItsPool",
+		"TestIdleBalancerRarelyWakesUp",
+		"TestIdleServiceFinishesItsJobAndSavesItsData",
+		"TestImageRunsWithDocumentedCommands",
+		"TestIssuedIDsOfMCPAndTus",
+		"TestKubernetesAcceptsTheManifests",
+		"TestLLMExampleWithLlamaCpp",
+		"TestNoEditGivesATenantASecondNodeWithoutRemap",
+		"TestReleasedStateWithAllFeaturesSurvivesRestartAndRollback",
+		"TestRequestsSucceedWhileTheCollectorHangs",
+		"TestRequestsToAnUnreachableNodeAreRetriedElsewhere",
+		"TestRoostParsesMessagesLikeHAProxyAndNginx",
+		"TestScrimplbIsSwappedOneMachineAfterTheOther",
+		"TestSessionSurvivesARestartOfItsNodeAndLeavesAfterACrash",
+		"TestSingleBalancerKeepsItsMajorityUnderANewName",
+		"TestSingleInstanceClosesWebSocketsAndFinishesRequests",
+		"TestTutorialCommands",
+		"TestUpgradeChainsWorkWithTheReleasedVersion",
+	}
+
 	// slowTests and slowPackages start first, so that they do not delay the end of a suite.
 	slowTests = []string{
 		"TestARelease",
@@ -54,6 +87,9 @@ var (
 		"TestPHPSessionsSurviveAddingAndDrainingNodes",
 		"TestLLMExampleWithLlamaCpp",
 		"TestRollingRestartOfNATSLocksNoClientOut",
+		"TestPackageUnderSystemd",
+		"TestWebPageTellsTheTruthAboutPools",
+		"TestWebPageShowsStateAndMakesChanges",
 	}
 	slowPackages = []string{"./internal/services/supervisor", "./internal/serve", "./internal/traffic/engine", "./sim", "./sim/scenes"}
 

@@ -6,10 +6,11 @@
 //
 //	go run ./testrun SUITE...
 //
-// lanes.go lists the smoke tests, the tests of make qualify, and those that need both cores and so
-// run alone. Without the right to create namespaces, all end-to-end tests run in one process, and
-// only those that call t.Parallel overlap. Unit tests run with GOGC=300 unless it is set; Roost keeps
-// its default in end-to-end tests. Property tests get the same seed in every run, unless -seed changes it.
+// lanes.go lists the smoke tests, the tests of make qualify, those that need both cores and so run
+// alone, and those that mostly wait and so run in addition to the others. Without the right to create
+// namespaces, all end-to-end tests run in one process, and only those that call t.Parallel overlap.
+// Unit tests run with GOGC=300 unless it is set; Roost keeps its default in end-to-end tests.
+// Property tests get the same seed in every run, unless -seed changes it.
 package main
 
 import (
@@ -39,7 +40,7 @@ func main() {
 		os.Exit(guard(os.Args[2:], os.Args[1] == isolateFlag))
 	}
 	r := &runner{only: new(regexp.Regexp), report: newReport(os.Stdout)}
-	flag.IntVar(&r.jobs, "j", 2*runtime.GOMAXPROCS(0), "the number of packages or end-to-end tests that run at once")
+	flag.IntVar(&r.jobs, "j", 2*runtime.GOMAXPROCS(0), "the number of packages or end-to-end tests that run at once, plus a quarter for tests that mostly wait")
 	flag.TextVar(r.only, "run", regexp.MustCompile(""), "run only the top-level tests that match this `regexp`")
 	flag.Uint64Var(&r.seed, "seed", 1, "the seed of the property tests; not 0")
 	flag.Usage = func() {

@@ -26,10 +26,13 @@ func sources(t *testing.T, pattern string) string {
 
 func TestListedNamesExist(t *testing.T) {
 	e2e := sources(t, "e2e/*_test.go")
-	for _, name := range slices.Concat(smokeTests, qualifyTests, aloneTests, slowTests) {
+	for _, name := range slices.Concat(smokeTests, qualifyTests, aloneTests, waitingTests, slowTests) {
 		if !strings.Contains(e2e, "\nfunc "+name+"(") {
 			t.Errorf("e2e has no test %s", name)
 		}
+	}
+	if both := within(waitingTests, aloneTests); len(both) > 0 {
+		t.Errorf("%v are in waitingTests and in aloneTests, and so would run twice", both)
 	}
 	t.Chdir("..")
 	dirs, err := packages()

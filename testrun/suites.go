@@ -174,32 +174,46 @@ func (r *runner) shards(ctx context.Context, choose lane) error {
 		return shard(guardFlag, "e2e", tests...)
 	}
 	isolated := func(test string) error { return shard(isolateFlag, "e2e "+test, test) }
-	if err := each(without(tests, aloneTests), r.jobs, isolated); err != nil {
+	if err := each(without(tests, slices.Concat(aloneTests, waitingTests)), within(tests, waitingTests), r.jobs, isolated); err != nil {
 		return err
 	}
-	return each(within(tests, aloneTests), 1, isolated)
+	return each(within(tests, aloneTests), nil, 1, isolated)
 }
 
-// each calls f for all names in order, at most jobs at a time, and returns the first error.
-func each(names []string, jobs int, f func(string) error) error {
-	queue := make(chan string, len(names))
-	errs := make(chan error, jobs)
-	for _, name := range names {
-		queue <- name
-	}
-	close(queue)
-	var workers sync.WaitGroup
-	for range jobs {
-		workers.Go(func() {
+// each calls f for all names in busy and then in waiting, jobs at a time, and returns the first
+// error. For every four jobs, one more takes names only from waiting.
+func each(busy, waiting []string, jobs int, f func(string) error) error {
+	extra := jobs / 4
+	errs := make(chan error, jobs+extra)
+	work := func(queues ...<-chan string) {
+		for _, queue := range queues {
 			for name := range queue {
 				if err := f(name); err != nil {
 					errs <- err
 					return
 				}
 			}
-		})
+		}
+	}
+	busyQueue, waitingQueue := queueOf(busy), queueOf(waiting)
+	var workers sync.WaitGroup
+	for range jobs {
+		workers.Go(func() { work(busyQueue, waitingQueue) })
+	}
+	for range extra {
+		workers.Go(func() { work(waitingQueue) })
 	}
 	workers.Wait()
 	close(errs)
 	return <-errs
+}
+
+// queueOf returns a closed channel that holds the names.
+func queueOf(names []string) <-chan string {
+	queue := make(chan string, len(names))
+	for _, name := range names {
+		queue <- name
+	}
+	close(queue)
+	return queue
 }
