@@ -42,7 +42,7 @@ func TestModelsCompileInTheLatestRelease(t *testing.T) {
 	if err := copyModels(release); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := command("go", "build", "-C", release, "-trimpath", "-buildvcs=false", "-o", t.TempDir(), "./"+folder); err != nil {
+	if _, err := command("go", "build", "-C", release, "-trimpath", "-buildvcs=false", "-ldflags=-s -w", releasetest.Unoptimized, "-o", t.TempDir(), "./"+folder); err != nil {
 		t.Error(err)
 	}
 }
