@@ -13,10 +13,12 @@ import (
 
 // tracked describes the file that was last seen under a name.
 type tracked struct {
-	file  *os.File // held open, so that no new file can get its inode; nil until there is a file
+	file  *os.File // held open, so that no new file can get its inode or its directory's; nil until there is a file
 	info  fs.FileInfo
-	path  string // without symlinks
-	event uint64 // the number of the last event before the file was found
+	path  string      // without symlinks
+	dir   fs.FileInfo // of the directory of path
+	entry string      // the name without symlinks in its directory; equal to path unless the name itself is a symlink
+	event uint64      // the number of the last event before the file was found
 
 	isAsRenamed bool              // the file has replaced another, and has not changed since
 	sum         [sha256.Size]byte // of its contents then
@@ -44,6 +46,7 @@ func (w *Watcher) Track(names []string) {
 // it was renamed into place, or a symlink was switched to it, and it has not changed since.
 //
 // A file that was removed and created again counts as rewritten only where writers are detected; see BeginRead.
+// A file whose directory was replaced under the same path always does.
 func (w *Watcher) WasRewrittenInPlace(name string) bool {
 	w.trackedMu.Lock()
 	defer w.trackedMu.Unlock()
@@ -89,9 +92,13 @@ func (t *tracked) replace(name string, n *notifier) {
 	}
 	next := tracked{file: f, event: t.event, isAsRenamed: t.file != nil}
 	next.info, _ = f.Stat() // after an error it equals no file
-	next.path, _ = filepath.Abs(name)
-	next.path, _ = filepath.EvalSymlinks(next.path)
-	if n != nil && next.path != t.path { // a symlink's new target was written before the switch
+	next.path = realPath(name)
+	next.dir, _ = os.Stat(filepath.Dir(next.path))
+	next.entry = filepath.Join(realPath(filepath.Dir(name)), filepath.Base(name))
+	switch {
+	case next.path == t.path && !os.SameFile(next.dir, t.dir): // the new directory had no watch, so writes went unseen
+		next.isAsRenamed = false
+	case n != nil && next.path != t.path && next.path != t.entry: // a symlink's new target was written before the switch
 		next.event = n.drain()
 	}
 	if t.file != nil {
@@ -99,4 +106,11 @@ func (t *tracked) replace(name string, n *notifier) {
 		t.file.Close()
 	}
 	*t = next
+}
+
+// realPath returns the absolute path of name without symlinks, or "" if it does not exist.
+func realPath(name string) string {
+	path, _ := filepath.Abs(name)
+	path, _ = filepath.EvalSymlinks(path)
+	return path
 }

@@ -96,3 +96,32 @@ func TestTrackClosesFilesThatLeaveTheList(t *testing.T) {
 		t.Errorf("Stat of the held file = %v, want os.ErrClosed", err)
 	}
 }
+
+func TestFileInARecreatedDirectoryIsARewrite(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "out", "f")
+	write(t, file, "whole")
+	w := New(quietLog())
+	w.Track([]string{file})
+	follow(t, w, file)
+	if err := os.RemoveAll(filepath.Dir(file)); err != nil {
+		t.Fatal(err)
+	}
+	write(t, file, "part")
+	wantRewritten(t, w, file, "a write to a new directory", true)
+	replace(t, file, "whole")
+	wantRewritten(t, w, file, "a rename within it", false)
+}
+
+func TestFileWrittenInPlaceOfALinkIsARewrite(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "f")
+	write(t, file+".v1", "whole")
+	link(t, "f.v1", file)
+	w := New(quietLog())
+	w.Track([]string{file})
+	follow(t, w, file)
+	if err := os.Remove(file); err != nil {
+		t.Fatal(err)
+	}
+	write(t, file, "part")
+	wantRewritten(t, w, file, "a write in place of the link", true)
+}
