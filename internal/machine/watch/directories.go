@@ -49,7 +49,7 @@ const maxLinks = 40
 // directories returns the real directories in which a change to file produces an event: those that
 // contain a symlink on its path, and the one that contains the final target. If the path does not
 // exist yet, the result ends with the last existing directory, where the next component will be
-// created.
+// created. A file that is mounted by itself stands in for its directory, which gets no events for it.
 func directories(file string) (dirs []string) {
 	path, err := filepath.Abs(file)
 	if err != nil {
@@ -79,6 +79,8 @@ func directories(file string) (dirs []string) {
 				at = string(filepath.Separator)
 			}
 			ahead = append(strings.Split(to, string(filepath.Separator)), ahead...)
+		case len(ahead) == 0 && isMountPoint(next):
+			return append(dirs, next)
 		case len(ahead) == 0:
 			return append(dirs, at)
 		default:

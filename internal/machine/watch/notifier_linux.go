@@ -125,16 +125,30 @@ func (n *notifier) wasModified(path string, since uint64) bool {
 	n.drain()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.events[n.dirs[filepath.Dir(path)]][filepath.Base(path)].modified > since
+	return n.latest(path).modified > since
+}
+
+// latest returns the last event of the file with a real path. The caller holds mu.
+func (n *notifier) latest(path string) latestEvent {
+	if wd, ok := n.dirs[path]; ok { // a mounted file has its own watch, whose events have no name
+		return n.events[wd][""]
+	}
+	return n.events[n.dirs[filepath.Dir(path)]][filepath.Base(path)]
+}
+
+// isMountPoint reports whether something is mounted at path. It returns false before Linux 5.8.
+func isMountPoint(path string) bool {
+	var stat unix.Statx_t
+	err := unix.Statx(unix.AT_FDCWD, path, 0, 0, &stat)
+	return err == nil && stat.Attributes&unix.STATX_ATTR_MOUNT_ROOT != 0
 }
 
 // written reports whether a writer has changed the file and not yet closed it, or closed it after
 // the event with the number since.
 func (n *notifier) written(name string, since uint64) bool {
-	path, _ := filepath.Abs(name)
-	path, _ = filepath.EvalSymlinks(path)
+	path := realPath(name)
 	var before, after unix.Stat_t
-	if err := unix.Stat(path, &before); err != nil || before.Mode&unix.S_IFMT != unix.S_IFREG { // also fails after an error above
+	if err := unix.Stat(path, &before); err != nil || before.Mode&unix.S_IFMT != unix.S_IFREG { // also fails for an empty path
 		return false
 	}
 	// A truncation is visible before its event is queued. Both happen under the inode's lock, for
@@ -149,7 +163,7 @@ func (n *notifier) written(name string, since uint64) bool {
 	n.drain()
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	last := n.events[n.dirs[filepath.Dir(path)]][filepath.Base(path)]
+	last := n.latest(path)
 	if last.mask == unix.IN_MODIFY && timeSet {
 		return last.number > since
 	}

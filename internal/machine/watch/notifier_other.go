@@ -39,3 +39,5 @@ func (n *notifier) Close() {
 func (*notifier) drain() uint64                   { return 0 }
 func (*notifier) wasModified(string, uint64) bool { return false }
 func (*notifier) written(string, uint64) bool     { return false }
+
+func isMountPoint(string) bool { return false }
