@@ -71,7 +71,13 @@ func TestEditsOfRoutes(t *testing.T) {
 		siteB   = "{ match: { host: b.test }, pool: other }"
 		login   = "{ auth: { pool: other, path: /check, copy: X-User }, pool: app }"
 		health  = "{ name: health, match: { path: /admin/health }, pool: app }, "
+
+		public    = "{ match: { path: /public/* }, pool: app }"
+		ofClients = "the match.client of route app (/admin/*)"
 	)
+	from := func(clients string) string {
+		return "{ match: { path: /admin/*, client: " + clients + " }, pool: app }, "
+	}
 	before := func(path string) string { return "{ name: n, match: { path: '" + path + "' }, pool: other }, " }
 	refusal := func(match string) string { return "{ match: { " + match + " }, respond: 403 }, " + open }
 	ruled := func(match string) string {
@@ -125,6 +131,12 @@ func TestEditsOfRoutes(t *testing.T) {
 		{"a site is added before a final 404", siteA + ", { respond: 404 }", siteA + ", " + siteB + ", { respond: 404 }", ""},
 		{"a site opens a private pool", siteA, siteA + ", " + open, "the restrictions of all routes to pool app, through route app-2"},
 		{"the only route loses its clients", "{ match: { client: 10.0.0.0/8 }, pool: app }", open, "the restrictions of all routes to pool app, through route app"},
+		{"a page of a public pool loses its clients", from("10.0.0.0/8") + public, "{ match: { path: /admin/* }, pool: app }, " + public, ofClients},
+		{"a client's address is cut short", from("10.0.0.12") + public, from("10.0.0.1") + public, ofClients},
+		{"a page has fewer clients", from("10.0.0.0/8") + public, from("10.1.0.0/16") + public, ""},
+		{"match.client becomes allow", from("10.0.0.0/8") + public, admin + public, ""},
+		{"an open page matches more clients", from("10.0.0.0/8") + open, from("10.0.0.0/7") + open, ""},
+		{"another page is added beside clients", from("10.0.0.0/8") + public, from("10.0.0.0/8") + "{ match: { path: /b }, pool: app }, " + public, ""},
 		{"a token is no longer verified", "{ key: { from: 'jwt:sub', verify: ca }, on_missing_key: reject, pool: app }", "{ key: 'header:X', on_missing_key: reject, pool: app }", "the verified key of route app"},
 	})
 }

@@ -3,6 +3,7 @@ package inplace
 // This file compares the routes of a listener with those of its successor.
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -145,6 +146,8 @@ func (c *comparison) isNewSite(rt, old *core.Route) bool {
 // gainedRoutes names a restriction that l might lift by forwarding requests to a pool that old has not forwarded there.
 func (c *comparison) gainedRoutes(old, l *core.Listener) string {
 	was, now := c.table(c.was, old.Routes), c.table(c.now, l.Routes)
+	servesAnyClient := func(rt *core.Route) bool { return rt.Match.Clients == nil || !forwards(old, rt) }
+	byClient := c.table(c.was, slices.DeleteFunc(slices.Clone(old.Routes), servesAnyClient))
 	for place, rt := range l.Routes {
 		isPublic, isKnownPool := c.isPublic[rt.PoolID]
 		if !isKnownPool || !forwards(l, rt) {
@@ -157,8 +160,25 @@ func (c *comparison) gainedRoutes(old, l *core.Listener) string {
 		if was.findMatching(now, place, isAlike) < len(was.routes) {
 			continue
 		}
-		if lifted := c.takenFromOthers(old, l, rt); lifted != "" {
+		if lifted := cmp.Or(c.takenFromOthers(old, l, rt), c.gainedClients(byClient, rt)); lifted != "" {
 			return lifted
+		}
+	}
+	return ""
+}
+
+// gainedClients names a route of byClient whose pages rt forwards for a client that the route did not match.
+func (c *comparison) gainedClients(byClient *table, rt *core.Route) string {
+	forAnyClient := *rt
+	forAnyClient.Match.Clients = nil
+	for i := range byClient.candidates(rt) {
+		if c.pairs++; c.pairs > maxPairs {
+			return tooManyPairs
+		}
+		old := byClient.routes[i]
+		isWithin := func(n core.Networks) bool { return n != nil && old.Match.Clients.Covers(n) }
+		if old.PoolID == rt.PoolID && !isEverybody(old.Match.Clients) && !isWithin(rt.Match.Clients) && !isWithin(rt.Allow) && mayOverlap(&forAnyClient, old) {
+			return "the match.client of " + describe(old)
 		}
 	}
 	return ""
