@@ -39,5 +39,5 @@ func Lifted(was, now *core.Config) string {
 			return lifted
 		}
 	}
-	return cmp.Or(c.announced(), liftedOfAdmin(&was.Admin, &now.Admin))
+	return cmp.Or(c.announced(), liftedOfPools(was.Pools, now.Pools), liftedOfAdmin(&was.Admin, &now.Admin))
 }

@@ -192,6 +192,17 @@ func TestEditsOfListeners(t *testing.T) {
 	})
 }
 
+func TestEditsOfTLSToNodes(t *testing.T) {
+	newFolder(t).checkEdits(t, func(tls string) string { return "pools: { app: { nodes: 10.0.0.1:443, tls: " + tls + " } }" }, []edit{
+		{"TLS is removed", "true", "false", "the TLS of pool app"},
+		{"TLS is added", "false", "true", ""},
+		{"nodes are no longer verified", "true", "{ verify: false }", "the tls.verify of pool app"},
+		{"the CA is lost", "{ ca: ca }", "true", "the tls.ca of pool app"},
+		{"the CA is replaced", "{ ca: ca }", "{ ca: ca2 }", ""},
+		{"min_version is lost", "{ min_version: '1.3' }", "true", "the tls.min_version of pool app"},
+	})
+}
+
 func TestEditsOfAnnouncedRules(t *testing.T) {
 	const all = "{ domains: '*.a.test', allow: 10.0.0.0/8 }"
 	newFolder(t).checkEdits(t, func(rules string) string {
@@ -202,6 +213,7 @@ func TestEditsOfAnnouncedRules(t *testing.T) {
 		{"a stricter rule is lost", all + ", { domains: x.a.test, allow: 10.1.0.0/16 }", all, "the allow list of the announced domain x.a.test"},
 		{"a weaker rule is added", all, all + ", { domains: x.a.test, auth: { users: users } }", "the allow list of the announced domain x.a.test"},
 		{"the token is lost", "{ domains: '*.a.test', allow: 10.0.0.0/8, token: key }", all, "the token of the announced domain *.a.test"},
+		{"TLS to the nodes is lost", "{ domains: '*.a.test', allow: 10.0.0.0/8, pool: { tls: true } }", all, "the TLS of the announced domain *.a.test"},
 		{"a domain is added", all, all + ", { domains: b.test, allow: 10.0.0.0/8 }", ""},
 		{"a domain precedes a restriction", all, all + ", { domains: b.test, allow: 192.0.2.0/24 }", "the allow list of route app, through the announced domain b.test"},
 	})

@@ -172,7 +172,8 @@ func (c *comparison) liftedOfRule(old, rule *core.AnnounceRule) string {
 			return "the choice of listeners"
 		}
 	}
-	return accessOfRule(old).liftedBy(accessOfRule(rule))
+	lifted := accessOfRule(old).liftedBy(accessOfRule(rule))
+	return cmp.Or(lifted, liftedOfNodeTLS(old.Pool.Settings.TLS, rule.Pool.Settings.TLS))
 }
 
 // liftedOfCatchAll names a restriction of the last routes that the services of a new rule would precede.
