@@ -114,7 +114,7 @@ func TestMemoryPerPoolIsWithinBudget(t *testing.T) {
 	if budgettest.Delegate(t) {
 		return
 	}
-	const pools, maxLive = 300, 15_000
+	const pools, maxLive = 300, 14_800
 	runtime.MemProfileRate = 1
 	lb := start(t, manyPools(1, 80), testOptions{})
 	lb.storage.Settle(t.Context()) // storing a table uses a large compressor

@@ -77,7 +77,7 @@ func TestSilentNodeCostsNoWriteBesideAHealthyOne(t *testing.T) {
 }
 
 func TestAddressOfAHostNameIsCheckedByThatName(t *testing.T) {
-	n := &node{conf: core.Node{Sources: []core.Source{{Kind: core.HostScheme + ":app1.internal:8080"}}}}
+	n := &node{conf: &core.Node{Sources: []core.Source{{Kind: core.HostScheme + ":app1.internal:8080"}}}}
 	if got := new(pool).probeSettings(n).Host; got != "app1.internal:8080" {
 		t.Errorf("the check has the Host %q, want the node's name", got)
 	}

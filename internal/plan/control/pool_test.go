@@ -32,6 +32,15 @@ func TestOnlyARegistryTakesANodeOutOfServiceBeforeTheNextTable(t *testing.T) {
 	}
 }
 
+func TestRemovedNodeDoesNotKeepItsListAlive(t *testing.T) {
+	list := []core.Node{{ID: "a", Addr: "a:80"}}
+	n := &node{conf: &list[0], listed: true}
+	n.unlist()
+	if n.conf == &list[0] || n.conf.Addr != "a:80" || n.listed {
+		t.Errorf("after unlist, the node shares the list: %t, has the address %q, and is listed: %t; want a copy, a:80 and unlisted", n.conf == &list[0], n.conf.Addr, n.listed)
+	}
+}
+
 func TestNodeAtANewAddressInheritsNoFailures(t *testing.T) {
 	s := standalone(t, cacheConfig("abc"))
 	for range 10 {

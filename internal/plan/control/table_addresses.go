@@ -187,7 +187,7 @@ func (w *World) Lend(names NodeNames) Addresses {
 	for id, nodes := range names {
 		for _, name := range nodes {
 			if p := w.poolOf(id); p != nil && p.allNodes[name] != nil && p.allNodes[name].conf.Addr != "" && !p.isGone(p.allNodes[name]) {
-				n := p.allNodes[name].conf
+				n := *p.allNodes[name].conf
 				n.Sources = nil
 				n.Holds = nil
 				found[id] = append(found[id], n)

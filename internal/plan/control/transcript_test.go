@@ -270,7 +270,7 @@ func (s *player) count(pool, id string, fields []string) {
 	p := s.pool(pool)
 	n := s.node(pool, id)
 	if id == "-" {
-		n = &node{live: &core.Live{}}
+		n = &node{conf: &core.Node{}, live: &core.Live{}}
 	}
 	if p == nil || n == nil {
 		s.printf("nothing is kept of %s/%s", pool, id)
