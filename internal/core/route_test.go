@@ -9,7 +9,7 @@ import (
 
 func TestEveryRouteFieldIsClassified(t *testing.T) {
 	// These fields select a node, or are derived from other settings.
-	notRules := strings.Fields("Name Pool PoolID Keys OnMissing Cookie SendToAll Port Redirect Learns Reserved DefaultKey AnyInstance KeepsConnections SendToOne NamesListener ChecksRewrite DropsPathFields InheritsCookie NeedsPlainPath Held")
+	notRules := strings.Fields("Name Pool PoolID Keys OnMissing Cookie SendToAll Port Redirect Learns Reserved DefaultKey AnyInstance KeepsConnections SendToOne NamesListener ChecksRewrite DropsPathFields InheritsCookie NeedsPlainPath HasTenants Held")
 	var r Route
 	var check func(parent reflect.Value, path, prefix string)
 	check = func(parent reflect.Value, path, prefix string) {

@@ -28,8 +28,7 @@ func (c *cutFiles) load() []core.WaitingFile {
 }
 
 // trackRewrites makes the watcher track the files of which a part is valid too: the configuration file, and the files of groups.
-func (b *Balancer) trackRewrites() {
-	cfg := b.config()
+func (b *Balancer) trackRewrites(cfg *core.Config) {
 	if !b.watchesFiles || cfg.Texts == nil {
 		return
 	}

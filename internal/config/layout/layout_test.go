@@ -80,7 +80,7 @@ func TestHarmlessChangesNeedNoConfirmation(t *testing.T) {
 		"decode: false":                  {`key: "path[1]"`, `key: { from: "path[1]", decode: false }`},
 		"a route for other paths":        {ping, `  - { match: { path: "/blog/*" }, pool: site }` + "\n" + ping},
 		"a route for another host":       {ping, `  - { match: { host: b.test }, key: host, pool: tenants }` + "\n" + ping},
-		"a response in front":            {ping, `  - { match: { methods: PUT }, respond: 503 }` + "\n" + ping},
+		"a response in front":            {ping, `  - { match: { methods: [ POST, PUT ] }, respond: 503 }` + "\n" + ping},
 		"a route without key goes":       {ping, ""},
 		"the route of another pool goes": {site, ""},
 		"a limit":                        {`key: "path[1]"`, `key: "path[1]", rate: 10/s`},
