@@ -238,7 +238,7 @@ services: # programs on this machine; needs Linux
     idle: { freeze: 30s, stop: 10m, cpu: 2% } # or: off, for each time or both
     ready: { http: /healthz, command: [ test, -e, warmed-up ], protocol: none, delay: 1s } # clients wait for all of these
     deploy: auto # overlap: the new version starts beside the old one; stop_first: after it
-    stop_timeout: 30s
+    stop_timeout: 20m
     depends_on: [] # services that are deployed before this one, and stop after it
     exclusive: [] # as in gpu0: services that share a name never run together
 

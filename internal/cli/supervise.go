@@ -10,7 +10,7 @@ import (
 // superviseCommand returns the hidden command that runs the supervisor. A service manager or a
 // balancer starts it.
 func superviseCommand() *cobra.Command {
-	o := supervisor.Options{Version: version(), Ready: func() { systemd.Ready() }, Saving: func() { systemd.Postpone() }} // no effect without systemd
+	o := supervisor.Options{Version: version(), Ready: func() { systemd.Ready() }, Stopping: func() { systemd.Postpone() }} // no effect without systemd
 	cmd := &cobra.Command{
 		Use:    "supervise",
 		Short:  "Keep services running across restarts of the balancer",

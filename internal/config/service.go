@@ -82,9 +82,9 @@ func (s *serviceDraft) settings(d *decoder) []setting {
 			doc: "Checks for a program that listens before it can serve. Clients wait until all of them have passed. Each connection to such a program then takes a round trip to the supervisor."},
 		choice(d, "deploy", "auto", []string{"auto", "overlap", "stop_first"}, []core.DeployOrder{core.DeployAuto, core.Overlap, core.StopFirst}, &s.conf.Deploy,
 			"How a new version replaces the running one. With `overlap`, an old instance stops once its successor is ready, so clients never wait. With `stop_first`, all old instances exit before a new one starts, as a migration or a lock file needs. `auto` overlaps if `instances` allows several, except in a pool with owners and for a container with a `--name`. Otherwise each instance stops and then starts again."),
-		d.duration("stop_timeout", "", time.Second, time.Hour, &s.conf.StopTimeout, "How long the program may take to end after SIGTERM, before it is killed. The default is 10 s, and up to 15 min for a program that is still saving its data. Before SIGTERM, open connections get 10 s, and requests without a response get this time if it is longer; see [Stopping](services.md#stopping)."),
+		d.duration("stop_timeout", "", time.Second, time.Hour, &s.conf.StopTimeout, "A fixed time from SIGTERM to SIGKILL. Without it, the program has 45 s, and writing to a disk or another server renews that time, for up to 15 min. Before SIGTERM, open connections get 10 s, and requests without a response get this time if it is longer; see [Stopping](services.md#stopping)."),
 		setting{name: "depends_on", kind: "service, or list of services", read: func(v value) { s.readDependsOn(d, v) },
-			doc: "Services that this one uses, such as its database. A reload that changes both deploys them first. When Roost shuts down, they stop only after this service has stopped. The start order does not matter, because connections start them. If the whole shutdown takes over a minute, raise `TimeoutStopSec` in the systemd unit."},
+			doc: "Services that this one uses, such as its database. A reload that changes both deploys them first. When Roost shuts down, they stop only after this service has stopped. The start order does not matter, because connections start them."},
 		setting{name: "exclusive", kind: "name, or list of names", read: func(v value) { s.readExclusive(d, v) },
 			doc: "A name for something that only one service can use at a time, such as `gpu0`. Services that share a name never run together: a client of one waits until the other has finished its requests and has stopped. It needs `instances: 0-1`."},
 	}
@@ -359,7 +359,7 @@ func (s *serviceDraft) readIdle(d *decoder, v value) {
 	const day = 24 * time.Hour
 	d.section(v,
 		d.durationOrOff("freeze", off, time.Second, 30*day, &s.conf.Freeze, "The idle time after which the program is frozen: it uses no CPU time and keeps its memory and connections. The next byte thaws it within milliseconds. Its timers are paused meanwhile, which breaks some programs."),
-		d.durationOrOff("stop", "10m", time.Second, 30*day, &s.conf.Stop, "The idle time after which the program is stopped, if no connection is open. The next connection starts it again. A job that only waits, for example for another server's reply, counts as idle."),
+		d.durationOrOff("stop", "15m", time.Second, 30*day, &s.conf.Stop, "The idle time after which the program is stopped, if no connection is open. The next connection starts it again. A job that only waits, for example for another server's reply, counts as idle."),
 		setting{name: "cpu", kind: "percentage from 1% to 100%", def: "2%", read: func(v value) {
 			if percent := d.percent(v); percent != core.DefaultIdleCPU {
 				s.conf.IdleCPU = percent

@@ -109,7 +109,7 @@ func (s *Services) statuses(all []protocol.Status) (list []core.ServiceStatus) {
 		list = append(list, core.ServiceStatus{ID: s.ID, State: string(s.State), Since: s.Since, Starts: s.Starts, Wakes: s.Wakes, Started: at(s.Started),
 			Woken: at(s.Woken), WakeSeconds: s.Took.Seconds(), Problem: cmp.Or(s.Problem, s.RepeatedCrashes()), Refusing: s.Refusing, Relayed: s.Relayed, Address: s.Address,
 			Port: cmp.Or(s.ContainerPort, s.Port), WokenBy: wokenBy, KeptUpBy: s.KeptUpBy, Connections: s.Connections, Instances: s.Instances, Processes: s.Processes, CPUSeconds: s.CPU.Seconds(), Memory: s.Memory,
-			Crashes: s.Crashes, Crashed: at(s.Crashed), Crash: s.Crash, Deploying: s.Deploying, DeployError: s.DeployError, InstanceLimit: s.InstanceLimit})
+			Crashes: s.Crashes, Crashed: at(s.Crashed), Crash: s.Crash, Killed: s.Killed, Deploying: s.Deploying, DeployError: s.DeployError, InstanceLimit: s.InstanceLimit})
 	}
 	return list
 }

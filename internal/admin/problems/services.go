@@ -14,6 +14,9 @@ func (f *finder) services() {
 			}
 			f.warnf("service_failing", core.Subject{Kind: api.KindService, Name: string(s.ID)}, "Service %s %s: %s", s.ID, effect, s.Problem).
 				errorIf(s.Refusing).fix("Read its output with 'roost services logs %s'.", s.ID)
+		} else if s.Killed != "" {
+			f.warnf("service_failing", core.Subject{Kind: api.KindService, Name: string(s.ID)}, "Service %s %s", s.ID, s.Killed).
+				fix("It may have lost data. Read its output with 'roost services logs %s'.", s.ID)
 		}
 	}
 	for i := range f.status.Announced {

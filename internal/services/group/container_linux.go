@@ -115,11 +115,11 @@ func (g *Group) inNamespace() (found []process, err error) {
 	return found, nil
 }
 
-// EndContainer stops a container like "docker stop", by sending SIGTERM to its init process. The
+// EndContainer stops a container like "docker stop", by sending its stop signal to its init process. The
 // kernel discards signals for which init has no handler, so the container would keep running. In
-// that case the other processes get SIGTERM instead. If there are none, init is killed, which is
-// the effect that SIGTERM has outside a container.
-func (g *Group) EndContainer() error {
+// that case the other processes get the signal instead. If there are none, init is killed, which is
+// the effect that the signal has outside a container.
+func (g *Group) EndContainer(sig unix.Signal) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	pids, err := g.processes()
@@ -127,8 +127,7 @@ func (g *Group) EndContainer() error {
 		return err
 	}
 	targets := []int{g.leader}
-	sig := unix.SIGTERM
-	if !inMask(g.leader, unix.SIGTERM, "SigCgt", "SigIgn") {
+	if !inMask(g.leader, sig, "SigCgt", "SigIgn", "SigBlk") {
 		if others := slices.DeleteFunc(pids, func(pid int) bool { return pid == g.leader }); len(others) > 0 {
 			targets = others
 		} else {

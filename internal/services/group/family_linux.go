@@ -23,7 +23,7 @@ func (g *Group) family() (found []process, err error) {
 	}
 	children := map[int][]process{}
 	self := os.Getpid()
-	sessions := map[int]bool{g.leader: true}
+	sessions := map[int]bool{g.leader: !g.orphaned} // long after its end, a stranger may have that session
 	for _, p := range all {
 		children[p.parent] = append(children[p.parent], p)
 		if g.knows(p) {
@@ -37,6 +37,9 @@ func (g *Group) family() (found []process, err error) {
 	delete(sessions, 0)
 	var take func(p process)
 	take = func(p process) {
+		if g.orphaned && slices.Contains(found, p) {
+			return
+		}
 		if p.isZombie() {
 			if p.parent == self && p.pid != g.leader {
 				unix.Wait4(p.pid, nil, unix.WNOHANG, nil)
@@ -49,9 +52,9 @@ func (g *Group) family() (found []process, err error) {
 			take(c)
 		}
 	}
-	for _, p := range children[self] {
-		switch {
-		case g.knows(p), sessions[p.session], g.marked(p.pid):
+	for _, p := range all {
+		isOurs := p.parent == self
+		if (isOurs || g.orphaned) && (g.knows(p) || sessions[p.session] || (isOurs && g.marked(p.pid))) {
 			take(p)
 		}
 	}
@@ -64,6 +67,21 @@ func (g *Group) family() (found []process, err error) {
 		g.known[p.pid] = p.since
 	}
 	return found, nil
+}
+
+// Marked returns the processes, whoever started them, whose environment names a group with the given prefix.
+func Marked(prefix string) (*Group, error) {
+	all, err := readProcesses()
+	if err != nil {
+		return nil, err
+	}
+	known := map[int]uint64{}
+	for _, p := range all {
+		if text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/environ", p.pid)); strings.Contains("\x00"+string(text), "\x00"+mark+prefix) {
+			known[p.pid] = p.since
+		}
+	}
+	return Resume(Saved{Name: prefix, Kind: Signals, Known: known, Orphaned: true})
 }
 
 func (g *Group) knows(p process) bool {
@@ -118,37 +136,4 @@ func stopped(pid int) bool {
 		}
 	}
 	return true
-}
-
-// Orphans returns the processes of a resumed group that was started by another process, and whose
-// members are therefore not our descendants. Without a cgroup, it returns the processes in the
-// first process's session and their descendants, provided that the first process is still running.
-func (g *Group) Orphans() []int {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	switch {
-	case g.kind != Signals:
-		pids, _ := processesBelow(g.path)
-		return pids
-	case g.container:
-		pids, _ := g.processes()
-		return pids
-	}
-	all, _ := readProcesses()
-	if !slices.ContainsFunc(all, func(p process) bool { return p.pid == g.leader && g.knows(p) }) {
-		return nil
-	}
-	var pids []int
-	children := map[int][]int{} // only processes outside the session
-	for _, p := range all {
-		if p.session == g.leader {
-			pids = append(pids, p.pid)
-		} else {
-			children[p.parent] = append(children[p.parent], p.pid)
-		}
-	}
-	for i := 0; i < len(pids); i++ {
-		pids = append(pids, children[pids[i]]...)
-	}
-	return pids
 }

@@ -26,6 +26,7 @@ type Group struct {
 	dir  *os.File
 
 	container bool // see Of
+	orphaned  bool // see Saved
 
 	freezeTime time.Duration // replaces the default in tests
 
@@ -111,6 +112,7 @@ func Resume(s Saved) (*Group, error) {
 		g.known = map[int]uint64{}
 	}
 	g.container = s.Container
+	g.orphaned = s.Orphaned
 	if g.container {
 		return g, nil
 	}

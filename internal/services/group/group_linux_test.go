@@ -286,16 +286,22 @@ func TestOrphansAreFoundFromTheSavedGroup(t *testing.T) {
 	each(t, func(t *testing.T, kind Kind) {
 		g, c, _ := start(t, kind, `(sleep 100 &); sleep 100 & echo ready; wait`)
 		saved := g.Saved()
-		resumed, err := Resume(saved)
-		if err != nil {
-			t.Fatal(err)
+		saved.Orphaned = true
+		orphans := func() []int {
+			resumed, err := Resume(saved)
+			if err != nil {
+				t.Fatal(err)
+			}
+			pids, _ := resumed.Processes()
+			return pids
 		}
-		if pids := resumed.Orphans(); len(pids) != 3 || !slices.Contains(pids, c.Process.Pid) {
-			t.Errorf("Orphans() = %v, want 3 processes including the leader %d", pids, c.Process.Pid)
+		if pids := orphans(); len(pids) != 3 || !slices.Contains(pids, c.Process.Pid) {
+			t.Errorf("Processes() = %v, want 3 processes including the leader %d", pids, c.Process.Pid)
 		}
 		saved.Known[saved.Leader]++ // a different start time simulates PID reuse
-		if kind == Signals && len(resumed.Orphans()) > 0 {
-			t.Error("Orphans() returned processes although the leader's PID was reused, want none")
+		saved.Name = "another"      // these processes are our children, so their environment would count
+		if kind == Signals && len(orphans()) > 0 {
+			t.Error("Processes() returned processes although the leader's PID was reused, want none")
 		}
 	})
 }

@@ -35,9 +35,9 @@ func inMask(pid int, sig unix.Signal, masks ...string) bool {
 	return false
 }
 
-// DiscardsSIGTERM reports whether SIGTERM is certain to have no effect on a container, given its
+// Discards reports whether a signal is certain to have no effect on a container, given its
 // init process. An init with children may wait for signals without a handler, as tini does.
-func DiscardsSIGTERM(init int) bool {
+func Discards(init int, sig unix.Signal) bool {
 	all, err := readProcesses()
-	return err == nil && !inMask(init, unix.SIGTERM, "SigCgt", "SigBlk") && !slices.ContainsFunc(all, func(p process) bool { return p.parent == init })
+	return err == nil && !inMask(init, sig, "SigCgt", "SigBlk") && !slices.ContainsFunc(all, func(p process) bool { return p.parent == init })
 }

@@ -33,6 +33,15 @@ const (
 type Faults struct {
 	Failures int    // consecutive failed starts or short runs
 	Crash    string // cause of a crash that TakeCrash has yet to return
+	Overdue  string // why the program was killed in its latest stop; empty if it was not
+	HasEnded bool   // a stop has ended that TakeStop has yet to report
+}
+
+// TakeStop reports whether a stop has ended since the last call. overdue is set if the program had to be killed.
+func (m *Machine) TakeStop() (overdue string, ok bool) {
+	ok = m.HasEnded
+	m.HasEnded = false
+	return m.Overdue, ok
 }
 
 // TakeCrash returns the cause of the crash since the last call, or "" if there was none.
@@ -147,6 +156,7 @@ func (m *Machine) ended(e Ended) {
 		return
 	}
 	if e.Left == 0 {
+		m.HasEnded = m.HasEnded || m.State == Ending
 		m.afterExit()
 	} else if m.State != Ending { // "npm start" has three processes, and any could keep accepting
 		m.end()

@@ -14,7 +14,7 @@
 // need to be matched with actions.
 //
 // A program is sent SIGTERM when it has no open connections, or when its drain has lasted too long
-// (stop.go). It may finish its work (unfinished.go). Queued connections are left for the next instance. A Deployment replaces instances without
+// (stop.go). It then gets time to exit (grace.go). Queued connections are left for the next instance. A Deployment replaces instances without
 // making them wait. A running program repeats its HTTP check (checks.go).
 //
 // The program must not accept a connection before Step has processed Listening. Otherwise a stop in
@@ -94,7 +94,7 @@ type Machine struct {
 	ObservedAt   int64         `json:"Looked"` // time of the last Observed event
 	Open         int           // open connections at ObservedAt
 	CPU          time.Duration // total CPU time at ObservedAt
-	Uploaded     uint64        // bytes sent on open outbound connections, at ObservedAt
+	Uploaded     uint64        // bytes sent on outbound connections, at ObservedAt
 	Traffic      int64         // last client activity
 	Arrival      string        // describes the last connection that Observed.Arrived reported; empty if none
 	KeptUpBy     string        // readable reason why it is not stopping; empty if none
@@ -107,6 +107,7 @@ type Machine struct {
 	Late         bool          // its failure to listen in time was logged
 	FreezeFailed bool          `json:"Stiff"` // freezing this instance failed
 	Killed       bool          // it was sent SIGKILL
+	Lingers      bool          // it is still running long after SIGTERM
 	Unready      bool          // stopping must wait for its container to start
 	Refusing     bool          // the engine responds to clients with 503
 	Then         Then          // what to do after the instance exits
@@ -114,15 +115,14 @@ type Machine struct {
 	Held         bool          // stopped by an operator; Min is ignored until the next start
 	Gone         bool          // removed from the configuration
 	Last         bool          // Roost is shutting down with no successor, so idle connections do not delay the stop
-	Deadline     int64         // with Last, the time by which Roost should have exited; 0 if it is unknown
-	Reserved     time.Duration // time before Deadline that the service's dependencies need to stop after it
+	Deadline     int64         // with Last, the time by which Roost should have exited; 0 if there is none
 	Stale        bool          // started before an operator's Restart, which a Deployment carries out
 	SpareAt      int64         // when the instance was last needed, if it was started as a spare and is not ready yet; otherwise 0
 	Faults
 	Turn
 	Checks   Checks
 	Progress Progress
-	Saving   Saving
+	Grace    Grace
 
 	now  int64
 	acts []Action
@@ -316,7 +316,6 @@ func (m *Machine) launch() {
 	m.Stale = false
 	m.Checks = Checks{}
 	m.Progress = Progress{}
-	m.Saving = Saving{}
 	m.Started = m.now
 	m.enter(Starting)
 	m.do(Start{Instance: m.Instance, Relayed: m.Relayed != ""})
@@ -366,17 +365,11 @@ func (m *Machine) tick() {
 		if m.isIdleSpare() {
 			m.do(Observe{})
 		}
-	case Running, Draining:
+	case Running, Draining, Ending:
 		m.do(Observe{})
 	case Frozen:
 		if at := m.stopAt(); at > 0 && m.now >= at {
 			m.do(Observe{})
-		}
-	case Ending:
-		if m.watchesSaving() {
-			m.do(Observe{})
-		} else if m.now >= m.killAt() {
-			m.killOverdue()
 		}
 	case Paused:
 		if m.past(m.Since, m.Pause) {
@@ -399,10 +392,7 @@ func (m *Machine) next() int64 {
 	case Draining:
 		return m.now + int64(drainCheckInterval)
 	case Ending:
-		if m.watchesSaving() {
-			return min(max(m.Saving.SeenAt, m.Since)+int64(savingCheckInterval), m.killAt())
-		}
-		return m.killAt()
+		return min(max(m.ObservedAt, m.Since)+int64(WriteCheckInterval), m.killAt())
 	case Paused:
 		if !m.AwaitsTurn {
 			return m.Since + int64(m.Pause)

@@ -46,7 +46,7 @@ func (s *site) checkDrain(p *process) {
 	case !shuttingDown:
 	case s.since(s.deadline) > slack:
 		s.fail("a program has had no SIGTERM at the shutdown's deadline")
-	case long && s.since(s.deadline)+p.machine.StopTimeout() > slack:
+	case long && s.since(s.deadline)+p.machine.stopPatience() > slack:
 		s.fail("a drain at shutdown uses up the time after SIGTERM")
 	}
 }
@@ -56,7 +56,7 @@ func (s *site) checkSIGTERM(p *process) {
 	case p.hungAt != 0 || s.shutdownAt != 0:
 	case p.machine.Crash != "":
 		s.fail("a program that serves its clients was stopped for its checks")
-	case slices.ContainsFunc(p.requests, isUnanswered) && s.since(p.divertedAt) < p.machine.StopTimeout():
+	case slices.ContainsFunc(p.requests, isUnanswered) && s.since(p.divertedAt) < p.machine.stopPatience():
 		s.fail("SIGTERM interrupted a request")
 	}
 }

@@ -68,7 +68,7 @@ func (s *site) start(v *member, m *Machine, number int) {
 	if p.slowStart {
 		p.listensAt += int64(slowStartTime)
 	}
-	p.saveTime = s.r.Int64N(int64(m.StopTimeout() - time.Second))
+	p.saveTime = s.r.Int64N(int64(m.stopPatience() - time.Second))
 	s.checkStart(p)
 	s.programs = append(s.programs, p)
 }

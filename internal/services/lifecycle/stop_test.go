@@ -1,7 +1,6 @@
 package lifecycle
 
 import (
-	"slices"
 	"testing"
 	"time"
 
@@ -29,12 +28,11 @@ func TestTimeUntilSIGTERMAndSIGKILL(t *testing.T) {
 		"replaced, silent stream":           {nil, silent, Unwanted{}, 10 * time.Second},
 		"replaced, busy keep-alive client":  {own, stream, Unwanted{}, 10 * time.Second},
 		"shutdown, silent connection":       {own, silent, shutdown(25 * time.Second), time.Second},
-		"shutdown, request":                 {own, request, shutdown(25 * time.Second), 10 * time.Second},
-		"shutdown, stream":                  {nil, stream, shutdown(25 * time.Second), 10 * time.Second},
-		"shutdown without a deadline":       {own, request, Unwanted{Last: true}, 10 * time.Second},
+		"shutdown, request":                 {own, request, shutdown(15 * time.Second), 10 * time.Second},
+		"shutdown, stream":                  {nil, stream, shutdown(15 * time.Second), 10 * time.Second},
+		"shutdown without a deadline":       {own, request, Unwanted{Last: true}, stopTimeout},
 		"shutdown with a short deadline":    {own, request, shutdown(2 * time.Second), 2 * time.Second},
-		"shutdown with some time to spare":  {own, request, shutdown(90 * time.Second), 30 * time.Second},
-		"the same, before a database":       {own, request, Unwanted{Last: true, Deadline: began + int64(90*time.Second), Reserved: 15 * time.Second}, 15 * time.Second},
+		"shutdown with some time to spare":  {own, request, shutdown(90 * time.Second), 45 * time.Second},
 		"shutdown with ample time to spare": {nil, stream, shutdown(10 * time.Minute), stopTimeout},
 	} {
 		m := &Machine{}
@@ -47,8 +45,12 @@ func TestTimeUntilSIGTERMAndSIGKILL(t *testing.T) {
 		if got := time.Duration(m.Since - began); got != c.want {
 			t.Errorf("%s: SIGTERM after %v, want %v", name, got, c.want)
 		}
-		if got := time.Duration(m.Next - m.Since); got != stopTimeout || !slices.Contains(m.Step(m.Next, Tick{}), Action(Kill{})) {
-			t.Errorf("%s: the next step is %v after SIGTERM, want SIGKILL after %v", name, got, stopTimeout)
+		signaled := m.Since
+		for !m.Killed {
+			m.Step(m.Next, Observed{})
+		}
+		if got := time.Duration(m.Since - signaled); got != stopTimeout {
+			t.Errorf("%s: SIGKILL comes %v after SIGTERM, want %v", name, got, stopTimeout)
 		}
 	}
 }

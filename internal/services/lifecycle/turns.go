@@ -67,7 +67,8 @@ func (m *Machine) yield(to core.ServiceID) {
 // servesBeforeYielding reports whether a drain for another service goes on, because a request seems to be in progress.
 // This applies only behind a pool. On the service's own listener, a client could prolong the drain with further requests.
 func (m *Machine) servesBeforeYielding(e Observed) bool {
-	return m.Yields && m.Pooled() && !m.Gone && e.Open > 0 && !m.past(m.Since, max(longestWait, m.StopTimeout())) && (e.Unanswered > 0 || !m.past(e.LastByte, m.StopTimeout()))
+	hasRequest := e.Open > 0 && (e.Unanswered > 0 || !m.past(e.LastByte, m.stopPatience()))
+	return m.Yields && m.Pooled() && !m.Gone && hasRequest && !m.past(m.Since, max(longestWait, m.stopPatience()))
 }
 
 func (m *Machine) hasProcesses() bool { return m.State >= Starting && m.State <= Ending }

@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 	"syscall"
-	"time"
 
 	"golang.org/x/sys/unix"
 )
@@ -78,17 +77,15 @@ type activity struct {
 	ports     []uint16          // ports that it listens on
 	listeners map[uint32]holder // TCP listeners, and unix listeners with a path
 	clients   []accepted
-	uploaded  uint64 // as in Connections
-	uploads   bool   // an outbound connection has unsent bytes
-	awaited   string // see Connections.AwaitedServer
+	uploaded  map[Ends]uint64 // as in Connections
+	uploads   bool            // an outbound connection has unsent bytes
 }
 
 // inspect finds the client connections among the sockets of a program that listens on port, and
 // possibly on other ports. The program's connections to itself do not count as clients.
 func inspect(sockets map[uint32]holder, port uint16, processes []int) activity {
-	type ends struct{ local, remote netip.AddrPort }
-	found := activity{ports: []uint16{port}, listeners: map[uint32]holder{}}
-	connections := map[ends]*unix.TCPInfo{}
+	found := activity{ports: []uint16{port}, listeners: map[uint32]holder{}, uploaded: map[Ends]uint64{}}
+	connections := map[Ends]*unix.TCPInfo{}
 	eachInode(sockets, func(inode uint32, fd int) {
 		name, _ := unix.Getsockname(fd)
 		if path, ok := name.(*unix.SockaddrUnix); ok {
@@ -105,7 +102,7 @@ func inspect(sockets map[uint32]holder, port uint16, processes []int) activity {
 		switch remote := addrPort(unix.Getpeername(fd)); {
 		case err != nil:
 		case remote.IsValid():
-			connections[ends{local, remote}] = info
+			connections[Ends{local, remote}] = info
 		case isListener(fd):
 			found.listeners[inode] = sockets[inode]
 			found.ports = append(found.ports, local.Port())
@@ -113,44 +110,17 @@ func inspect(sockets map[uint32]holder, port uint16, processes []int) activity {
 	})
 	for c, info := range connections {
 		switch {
-		case connections[ends{c.remote, c.local}] != nil:
-		case slices.Contains(found.ports, c.local.Port()):
-			a := accepted{client: c.remote}
+		case connections[Ends{c.Remote, c.Local}] != nil:
+		case slices.Contains(found.ports, c.Local.Port()):
+			a := accepted{client: c.Remote}
 			a.setTimes(info)
 			found.clients = append(found.clients, a)
 		default:
-			found.uploaded += info.Bytes_sent
+			found.uploaded[c] = info.Bytes_sent
 			found.uploads = found.uploads || info.Notsent_bytes > 0
-			if awaitsResponse(info, c.remote.Port()) {
-				found.awaited = max(found.awaited, c.remote.String()) // the same one each time
-			}
 		}
 	}
 	return found
-}
-
-// awaitsResponse reports whether a request on an outbound connection seems to have no response yet, and the server can still send one.
-func awaitsResponse(info *unix.TCPInfo, port uint16) bool {
-	isOpen := info.State == unix.BPF_TCP_ESTABLISHED || info.State == unix.BPF_TCP_FIN_WAIT2
-	sentLast := info.Last_data_sent < info.Last_data_recv || info.Bytes_received == 0
-	return isOpen && info.Bytes_sent > 0 && (sentLast || (port == httpsPort && hasOnlyGreeted(info)))
-}
-
-const (
-	httpsPort = 443
-	// maxGreeting is the most that a TLS server sends before its first response, including the certificates.
-	maxGreeting = 16 << 10
-	// greetingDelay is how long the server may take for its session tickets, besides the round trip.
-	greetingDelay = 100 * time.Millisecond
-)
-
-// hasOnlyGreeted reports whether the server may have sent no more than its handshake. TLS 1.3 sends session tickets, and HTTP/2
-// its settings, one round trip after the first request. A quick and small response looks the same, which only delays a stop
-// until the connection closes. On other ports that would be true of every pooled connection to a database.
-func hasOnlyGreeted(info *unix.TCPInfo) bool {
-	delay := time.Duration(int64(info.Last_data_sent)-int64(info.Last_data_recv)) * time.Millisecond
-	roundTrip := time.Duration(info.Rtt) * time.Microsecond
-	return info.Bytes_received <= maxGreeting && delay <= 2*roundTrip+greetingDelay
 }
 
 // isUnixClient reports whether a unix socket was accepted from another program. An accepted socket

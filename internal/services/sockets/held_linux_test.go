@@ -2,9 +2,11 @@ package sockets
 
 import (
 	"fmt"
+	"maps"
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
@@ -68,8 +70,8 @@ func TestUnsentBytesAreActivity(t *testing.T) {
 		fmt.Fprintln(c, transfer)
 		stalled := time.Now().Add(300 * time.Millisecond) // the socket buffers fill much sooner
 		waittest.For(t, "LastByte advances during the stalled "+transfer, func() bool { return p.observeProcess().LastByte.After(stalled) })
-		if got := p.observeProcess(); (got.Uploaded > 0) != (transfer == "upload") {
-			t.Errorf("%s: Uploaded = %d, want more than 0 for an upload and 0 for a download", transfer, got.Uploaded)
+		if got := slices.Collect(maps.Values(p.observeProcess().Uploaded)); len(got) != 1 || (got[0] > 0) != (transfer == "upload") {
+			t.Errorf("%s: Uploaded = %d, want one connection, with more than 0 for an upload and 0 for a download", transfer, got)
 		}
 	}
 }
@@ -87,25 +89,5 @@ func TestKeepAliveIsSetForClients(t *testing.T) {
 	})
 	if probed != 1 {
 		t.Errorf("KeepAlive enabled probes on %d sockets, want 1 (the client's)", probed)
-	}
-}
-
-func TestSessionTicketsAreNoResponse(t *testing.T) {
-	for name, c := range map[string]struct {
-		port     uint16
-		delay    uint32 // from the last sent to the last received data, in milliseconds
-		received uint64
-		want     bool
-	}{
-		"tickets":                   {443, 90, 5000, true},
-		"a slow response":           {443, 900, 5000, false},
-		"a large response":          {443, 90, 50000, false},
-		"a response of a database":  {5432, 90, 5000, false},
-		"the request was sent last": {5432, 0, 0, true},
-	} {
-		info := unix.TCPInfo{State: unix.BPF_TCP_ESTABLISHED, Rtt: 80000, Bytes_sent: 2000, Bytes_received: c.received, Last_data_sent: 60000, Last_data_recv: 60000 - c.delay}
-		if got := awaitsResponse(&info, c.port); got != c.want {
-			t.Errorf("%s: awaitsResponse = %t, want %t", name, got, c.want)
-		}
 	}
 }

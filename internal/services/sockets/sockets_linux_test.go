@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
+	"reflect"
 	"strings"
 	"syscall"
 	"testing"
@@ -253,7 +254,7 @@ func TestIncompleteHandshakeIsCounted(t *testing.T) {
 	defer c.Close()
 	got, err := Observe(uint16(port))
 	less, _, err2 := read("/proc/net", uint16(port))
-	if want := (Connections{Handshakes: 1}); got != want || less != want || err != nil || err2 != nil {
+	if want := (Connections{Handshakes: 1}); !reflect.DeepEqual(got, want) || !reflect.DeepEqual(less, want) || err != nil || err2 != nil {
 		t.Errorf("Observe() = %+v, %v, and read(/proc/net) = %+v, %v; want %+v from both", got, err, less, err2, want)
 	}
 	fmt.Fprintln(c, "hello")

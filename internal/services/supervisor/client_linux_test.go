@@ -211,10 +211,10 @@ func TestOrphansWithoutTheirEnvironmentAreEnded(t *testing.T) {
 		before := h.processes("shop")
 		h.kill()
 		h.start()
+		h.apply(service) // waits for the orphans, and starts nothing
 		if left := h.processes("shop"); len(before) != 1 || len(left) > 0 {
 			t.Fatalf("%s program: processes %v before the kill and %v under the new supervisor, want one and none", state, before, left)
 		}
-		h.apply(service)
 		requestConcurrently(t, 1, address)
 	}
 }

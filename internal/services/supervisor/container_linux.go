@@ -14,6 +14,7 @@ import (
 
 	"roost/internal/services/group"
 	"roost/internal/services/launch"
+	"roost/internal/services/sockets"
 )
 
 // processes is the set of a program's processes. For "docker run" there are two groups: the docker
@@ -28,6 +29,9 @@ type processes struct {
 	published *published                  // set instead of agent if the container does not get our listener
 	container atomic.Pointer[group.Group] // nil until the container has started
 	monitor   atomic.Int64                // PID of Podman's container monitor if it was reparented to us, else 0
+
+	meter   *group.Meter // nil before the stop
+	uploads group.Counters[sockets.Ends]
 }
 
 // Add adds the first process. For a docker command, it does not move the process into our cgroup,
@@ -65,23 +69,6 @@ func (p *processes) CPU() time.Duration        { return p.program().CPU() }
 func (p *processes) Memory() int64             { return p.program().Memory() }
 func (p *processes) Freeze() error             { return p.program().Freeze() }
 func (p *processes) Thaw() error               { return p.program().Thaw() }
-
-// End asks the program to exit. A docker command that has not yet started its container keeps
-// running until agent.take receives the container and kills it. Stopping the command earlier could
-// leave behind a container that was created but never started, and that blocks its name.
-func (p *processes) End() error {
-	if left := p.left(); left != p.Group {
-		return left.EndContainer()
-	}
-	if p.published != nil {
-		p.published.stop()
-		return nil
-	}
-	if p.awaitsContainer() {
-		return nil
-	}
-	return p.Group.Signal(unix.SIGTERM)
-}
 
 // awaitsContainer reports whether the command has yet to start its container, for example because
 // it is still pulling the image.

@@ -1,6 +1,7 @@
 package supervisor
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -13,6 +14,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/sys/unix"
+
 	"roost/internal/services/group"
 	"roost/internal/services/lifecycle"
 )
@@ -24,19 +27,38 @@ type published struct {
 	HostNetwork bool
 	OwnKernel   bool   // its sockets are not in /proc
 	Port        uint16 // on the host; 0 until the container has started
+	PID         int    // of its first process; 0 if that is not visible, or has not started
 	Signaled    bool
 
-	stop context.CancelFunc // makes followPublished send SIGTERM
+	stop context.CancelFunc // makes monitorPublished send the stop signal
 }
 
 // containerState is the part of the output of "docker container inspect" that we use.
 type containerState struct {
 	ID              string
 	State           struct{ Pid int }
+	Config          struct{ StopSignal any } // a name or, in Podman 4, a number
 	NetworkSettings struct {
 		Ports map[string][]struct{ HostIP, HostPort string }
 	}
 }
+
+// stopSignal returns the signal with which the container's image or command asks to be stopped. c may be nil.
+func (c *containerState) stopSignal() unix.Signal {
+	if c == nil {
+		return unix.SIGTERM
+	}
+	name := strings.TrimPrefix(strings.ToUpper(fmt.Sprint(c.Config.StopSignal)), "SIG")
+	number, _ := strconv.Atoi(name)
+	if offset, isRealTime := strings.CutPrefix(name, "RTMIN+"); isRealTime { // as for systemd
+		number, _ = strconv.Atoi(offset)
+		number += firstRealTimeSignal
+	}
+	return cmp.Or(unix.Signal(number), unix.SignalNum("SIG"+name), unix.SIGTERM)
+}
+
+// firstRealTimeSignal is SIGRTMIN, as both engines define it.
+const firstRealTimeSignal = 34
 
 // hostPort returns the port on 127.0.0.1 that leads to a port of the container, or 0. It prefers
 // the same number if there are several.
@@ -94,6 +116,7 @@ func (i *instance) monitorPublished(p *program) {
 		}
 		i.service.do(func() {
 			p.group.published.Port = hostPort
+			p.group.published.PID = pid
 			if hostPort == 0 && !p.terminating {
 				p.problem = fmt.Sprintf("the container's port %d was not published; attach the container to a bridge network that is not internal", port)
 				stop()
@@ -103,7 +126,8 @@ func (i *instance) monitorPublished(p *program) {
 			i.service.do(func() { i.awaitReady(p) })
 		}
 		<-wanted.Done()
-		i.stopPublished(ctx, p, c.ID, pid, hostPort == 0)
+		p.group.engine.signal(ctx, c, pid, hostPort == 0)
+		i.service.do(func() { p.group.published.Signaled = true })
 	})
 }
 
@@ -111,17 +135,28 @@ func (i *instance) monitorPublished(p *program) {
 // first.
 func (e *containerEngine) awaitContainer(ctx context.Context) *containerState {
 	for began := time.Now(); sleep(ctx, pollInterval(began, 50*time.Millisecond)); {
-		ids, _ := e.list(ctx, "running") // if the engine fails, so does the service's command
-		if len(ids) == 0 {
-			continue
-		}
-		var found []containerState
-		text, _ := e.run(ctx, "container", "inspect", ids[0])
-		if json.Unmarshal([]byte(text), &found) == nil && len(found) == 1 && found[0].State.Pid > 0 {
-			return &found[0]
+		if c := e.findContainer(ctx); c != nil { // if the engine fails, so does the service's command
+			return c
 		}
 	}
 	return nil
+}
+
+// findContainer returns the instance's running container, or nil. e may be nil.
+func (e *containerEngine) findContainer(ctx context.Context) *containerState {
+	if e == nil {
+		return nil
+	}
+	ids, _ := e.list(ctx, "running", "paused") // a frozen container may count as paused
+	if len(ids) == 0 {
+		return nil
+	}
+	var found []containerState
+	text, _ := e.run(ctx, "container", "inspect", ids[0])
+	if json.Unmarshal([]byte(text), &found) != nil || len(found) != 1 || found[0].State.Pid <= 0 {
+		return nil
+	}
+	return &found[0]
 }
 
 // pollInterval returns a tenth of the time since began, between least and a second.
@@ -185,15 +220,14 @@ func probePublished(ctx context.Context, port uint16) error {
 	return nil
 }
 
-// stopPublished sends SIGTERM to a container. If that would have no effect, it kills the container.
-func (i *instance) stopPublished(ctx context.Context, p *program, id string, pid int, kill bool) {
-	signal := "TERM"
-	if kill || (pid != 0 && group.DiscardsSIGTERM(pid)) {
-		signal = "KILL"
+// signal sends a container its stop signal. If that would have no effect, it kills the container. pid is as in published.
+func (e *containerEngine) signal(ctx context.Context, c *containerState, pid int, kill bool) {
+	sig := c.stopSignal()
+	if kill || (pid != 0 && group.Discards(pid, sig)) {
+		sig = unix.SIGKILL
 	}
 	// An error usually means that the container has exited. Otherwise the stop times out.
-	p.group.engine.run(ctx, "kill", "--signal", signal, id)
-	i.service.do(func() { p.group.published.Signaled = true })
+	e.run(ctx, "kill", "--signal", strconv.Itoa(int(sig)), c.ID)
 }
 
 // removeUnjoined removes the containers of p that we cannot stop by signals. It must not run on the

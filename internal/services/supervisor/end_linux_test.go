@@ -36,6 +36,39 @@ time.sleep(1000)`, database)
 	h.untilLogged("shop: was killed because it was still running 3 s after SIGTERM")
 }
 
+// The application logs while it saves, which must neither raise SIGPIPE nor fill the pipe.
+func TestNextSupervisorStopsOrphansInOrderAndKeepsTheirOutput(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	database := porttest.Free(t)
+	app := command(t, "python3", "-c", `import signal, socket, sys, time, urllib.request
+def save(*_):
+    print("x" * 200000 + " saving", flush=True)
+    open("saved", "wb").write(urllib.request.urlopen("http://" + sys.argv[1]).read())
+    sys.exit()
+signal.signal(signal.SIGTERM, save)
+s = socket.create_server(("", 3000))
+time.sleep(1000)`, database)
+	h := newHost(t)
+	h.apply(core.Service{Command: app, Dir: dir, Min: 1, DependsOn: []core.ServiceID{"db"}}, core.Service{ID: "db", Command: goServer(), Listeners: []string{database}})
+	h.untilState("running")
+	requestConcurrently(t, 1, database)
+	h.kill()
+	h.start()
+	if err := h.End(t.Context(), 0); err != nil {
+		t.Fatal(err)
+	}
+	if saved, err := os.ReadFile(filepath.Join(dir, "saved")); string(saved) != "hello" {
+		t.Errorf("after SIGTERM the application read %q, %v from its database; want \"hello\"", saved, err)
+	}
+	if log, _ := os.ReadFile(logPath(h.o.State, "shop")); !strings.HasSuffix(string(log), " saving\n") {
+		t.Errorf("the log has %d bytes, want it to end with the orphan's output", len(log))
+	}
+	if requestOnce(database) == nil {
+		t.Error("the database still serves, want it stopped")
+	}
+}
+
 func TestSocketIsGoneWhenEndReturns(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)

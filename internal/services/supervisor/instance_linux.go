@@ -2,7 +2,6 @@ package supervisor
 
 import (
 	"cmp"
-	"errors"
 	"time"
 
 	"roost/internal/core"
@@ -106,7 +105,7 @@ func (i *instance) act(a lifecycle.Action) lifecycle.Event {
 		p.terminating = true
 		p.brieflyFrozen = false
 		p.publishTaken()
-		i.warn("failed to stop the program", errors.Join(p.group.End(), p.group.Thaw()))
+		i.end(p)
 		if p.group.awaitsContainer() {
 			return lifecycle.Unready{}
 		}

@@ -34,7 +34,8 @@ type program struct {
 	given         bool                      // it has received one of the sockets
 	noSocket      bool                      // it is a successor, and no socket could be opened for it
 	listens       bool
-	terminating   bool          // SIGTERM was sent
+	terminating   bool          // its stop has begun
+	awaitsSignal  bool          // its container is terminating, but the engine has yet to name the signal
 	used          time.Duration // CPU time at the last call of load
 	brieflyFrozen bool          // frozen until the current step returns
 	problem       string        // why it was killed during startup

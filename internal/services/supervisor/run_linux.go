@@ -46,8 +46,7 @@ type supervisor struct {
 	addresses map[string]*address // by keyOf; includes addresses held only by a stopping program
 	keys      map[core.ServiceID]string
 	ending    bool
-	deadline  int64                            // of the shutdown, as in lifecycle.Unwanted
-	reserved  map[core.ServiceID]time.Duration // likewise
+	deadline  int64 // of the shutdown, as in lifecycle.Unwanted
 
 	mu       sync.Mutex // guards the fields below
 	alone    *time.Timer
@@ -80,6 +79,11 @@ func Run(ctx context.Context, o Options) (err error) {
 		if err := s.open(); err != nil {
 			return err
 		}
+		s.calls.Lock() // no program may start beside its orphan
+		s.running.Go(func() {
+			defer s.calls.Unlock()
+			s.endOrphans()
+		})
 	}
 	s.alone = time.NewTimer(o.Alone)
 	if o.Alone == 0 {
@@ -106,7 +110,7 @@ func Run(ctx context.Context, o Options) (err error) {
 		s.log(true, "no balancer has been connected for "+o.Alone.String()+"; stopping all services")
 	case <-s.over:
 	}
-	s.end(o.shutdownTime())
+	s.running.Go(func() { s.end(0) })
 	s.awaitEnd()
 	s.listener.Close()
 	s.unwatchAll()
@@ -119,17 +123,6 @@ func Run(ctx context.Context, o Options) (err error) {
 		os.Remove(filepath.Dir(o.Socket)) // fails unless the directory is empty
 	}
 	return s.lock.Close()
-}
-
-// ownShutdownTime is the TimeoutStopSec of roost-services.service.
-const ownShutdownTime = time.Minute
-
-// shutdownTime returns the deadline of a shutdown that no balancer has requested, or 0 if it is unknown.
-func (o *Options) shutdownTime() time.Duration {
-	if o.WithBalancer {
-		return 0
-	}
-	return ownShutdownTime
 }
 
 // open ensures that this is the only supervisor, and listens on its socket.
@@ -149,7 +142,6 @@ func (s *supervisor) open() (err error) {
 		return fmt.Errorf("lock %s: %w", s.o.State, err)
 	}
 	rotateOwnLog(s.o.State, os.Stderr, os.Stdout)
-	s.endOrphans()
 	if c, err := net.Dial("unix", s.o.Socket); err == nil {
 		c.Close()
 		s.lock.Close()
@@ -380,7 +372,7 @@ func (s *supervisor) leave(ids []core.ServiceID) {
 	for _, id := range ids {
 		delete(s.keys, id)
 		v := s.services[id]
-		v.do(func() { v.step(lifecycle.Unwanted{Last: s.ending, Deadline: s.deadline, Reserved: s.reserved[id]}) })
+		v.do(func() { v.step(lifecycle.Unwanted{Last: s.ending, Deadline: s.deadline}) })
 	}
 }
 

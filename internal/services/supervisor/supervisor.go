@@ -35,7 +35,7 @@ type Options struct {
 	Log     *slog.Logger  // nil means slog.Default()
 
 	Ready        func() // if not nil, called once the socket is listening
-	Saving       func() // if not nil, called each second while its own shutdown waits for a program that saves its data
+	Stopping     func() // if not nil, called each second while its own shutdown waits for programs
 	WithBalancer bool   // a balancer started it and stops it at shutdown; reported to clients
 }
 

@@ -4,8 +4,10 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
+	"strings"
 	"sync"
 	"syscall"
 
@@ -21,7 +23,8 @@ const (
 )
 
 // Collector collects the output of a service's programs. They all share one pipe, which outlives both
-// the programs and upgrades of the supervisor.
+// the programs and upgrades of the supervisor. It is a named pipe, which programs have open for reading too. If the supervisor is
+// killed, their writes therefore raise no SIGPIPE, and the next supervisor can read them.
 type Collector struct {
 	path        string
 	read, write *os.File
@@ -36,14 +39,27 @@ type Collector struct {
 	readers map[chan []byte]struct{}
 }
 
-// New creates a pipe, and starts appending its contents to the log file at path.
+// New opens the pipe beside the log file at path, and starts appending its contents to that file.
 func New(path string) (*Collector, error) {
+	name := pipePath(path)
+	if err := unix.Mkfifo(name, 0o600); err != nil && err != unix.EEXIST {
+		return nil, fmt.Errorf("create the pipe %s: %w", name, err)
+	}
 	var fds [2]int
-	if err := unix.Pipe2(fds[:], unix.O_CLOEXEC); err != nil {
-		return nil, err
+	for n := range fds {
+		fd, err := unix.Open(name, unix.O_RDWR|unix.O_CLOEXEC, 0)
+		if err != nil {
+			if n > 0 {
+				unix.Close(fds[0])
+			}
+			return nil, fmt.Errorf("open the pipe %s: %w", name, err)
+		}
+		fds[n] = fd
 	}
 	return Resume(path, Saved{Pipe: fds, Tail: readTail(path)})
 }
+
+func pipePath(log string) string { return strings.TrimSuffix(log, ".log") + ".pipe" }
 
 // readTail returns the last complete lines of a log written by an earlier supervisor.
 func readTail(path string) []byte {
@@ -236,9 +252,11 @@ func (c *Collector) Follow(ctx context.Context, lines int, more bool, f func([]b
 
 // Close closes the pipe and the log file, and disconnects the readers.
 func (c *Collector) Close() {
+	c.Last() // reads the remaining output
 	c.read.Close()
 	<-c.done
 	c.write.Close()
+	os.Remove(pipePath(c.path))
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for r := range c.readers {

@@ -38,6 +38,7 @@ type Status struct {
 	Crashed time.Time `json:"crashed,omitzero"`  // time of the last one
 	Crash   string    `json:"crash,omitempty"`   // cause of the last one
 
+	Killed        string `json:"killed,omitempty"`         // as in core.ServiceStatus
 	InstanceLimit string `json:"instance_limit,omitempty"` // as in core.ServiceStatus
 
 	// ContainerPort is the port that the program binds, if Port differs from it.
@@ -49,7 +50,7 @@ type Status struct {
 
 	// These fields are set only by Client.Status, and cover all instances.
 	KeptUpBy  string        `json:"kept_up_by,omitempty"`
-	Saving    bool          `json:"saving,omitempty"` // see lifecycle.Machine.IsSaving
+	Saving    bool          `json:"saving,omitempty"` // see lifecycle.Machine.Lingers
 	Processes int           `json:"processes,omitempty"`
 	CPU       time.Duration `json:"cpu,omitempty"`
 	Memory    int64         `json:"memory,omitempty"`
