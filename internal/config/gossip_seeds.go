@@ -104,10 +104,9 @@ func readSeedSource(d *decoder, v value, text string, conf *core.Gossip) bool {
 }
 
 func readSeedCommand(d *decoder, v value, text string) []string {
-	words, off, why := splitWords(text)
+	words, ok := d.splitCommand(v, text, "for a shell, write exec:sh -c '...'")
 	switch {
-	case why != "":
-		d.fail(v.atOffset(v.off+off), CodeValue, "for a shell, write exec:sh -c '...'", "%s", why)
+	case !ok:
 	case len(words) == 0 || words[0] == "":
 		d.fail(v, CodeMissing, "", "the command is empty")
 	default:

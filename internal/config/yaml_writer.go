@@ -113,7 +113,13 @@ func dump(n *yaml.Node, mappings int) []byte {
 	for range mappings {
 		n = blockNode("x", n)
 	}
-	text, err := yaml.Dump(n, yaml.WithV4Defaults())
+	options := []yaml.Option{yaml.WithV4Defaults()}
+	hasEscapedSpace := false
+	eachScalar(n, func(n *yaml.Node) { hasEscapedSpace = hasEscapedSpace || strings.Contains(n.Value, `\ `) })
+	if hasEscapedSpace { // in a command, a line that is wrapped there would read as a continued one
+		options = append(options, yaml.WithLineWidth(-1))
+	}
+	text, err := yaml.Dump(n, options...)
 	if err != nil {
 		panic("config: dump the effective configuration: " + err.Error()) // cannot happen for plain nodes
 	}
