@@ -52,7 +52,8 @@ type deployedService struct {
 	pooled       bool
 	flags        []string // of roost serve
 	route, pool  map[string]any
-	spare        []string // nodes of the pool "spare", if any
+	listener     map[string]any // further settings, if any
+	spare        []string       // nodes of the pool "spare", if any
 	service      map[string]any
 	dial         func(ctx context.Context, network, address string) (net.Conn, error)
 	client       *http.Client
@@ -84,6 +85,7 @@ func (d *deployedService) configure(t *testing.T, version string) string {
 	service := map[string]any{"command": strings.Fields(line), "port": 3000}
 	maps.Copy(service, d.service)
 	listener := map[string]any{"address": d.address, "service": "app"}
+	maps.Copy(listener, d.listener)
 	config := map[string]any{"listeners": map[string]any{"web": listener}, "services": map[string]any{"app": service}, "state": d.dir + "/state",
 		"admin": map[string]any{"listen": "off", "socket": d.socket}}
 	if d.pooled {

@@ -11,7 +11,7 @@ import (
 // withholdRequest begins that wait. input holds the client's unconsumed bytes.
 func (l *loop) withholdRequest(ex *exchange, input []byte) {
 	l.saveInput(ex.client, input)
-	ex.Withheld = true
+	ex.Withhold()
 	ex.upload.complete = true // the request has no body
 	l.arm(ex.node, 1)
 }

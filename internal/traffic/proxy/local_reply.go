@@ -3,6 +3,7 @@ package proxy
 import (
 	"strconv"
 	"strings"
+	"time"
 
 	"roost/internal/core"
 	"roost/internal/core/mono"
@@ -53,6 +54,10 @@ func badBodyReply(reason h1.Reason) LocalReply {
 // AppendReply appends a local reply. If the client's connection cannot be reused, the engine must
 // set Close first.
 func (x *Exchange) AppendReply(dst []byte, r LocalReply, now mono.Time) []byte {
+	startFailed := x.getsFailedStartPage(r, now)
+	if startFailed {
+		r = obstacleReply(core.ServiceFailing)
+	}
 	x.Record.Status = r.Status
 	x.Record.Reason = r.Code
 	if r.Status == 0 {
@@ -74,6 +79,9 @@ func (x *Exchange) AppendReply(dst []byte, r LocalReply, now mono.Time) []byte {
 	dst = append(append(append(dst, ' '), reasonPhrase(r.Status)...), "\r\n"...)
 	start := len(dst)
 	form := x.formOf(r)
+	if startFailed {
+		form = retryingPage
+	}
 	dst = x.appendReplyFields(appendDate(dst, x.unixNano(now)), r)
 	dst = x.appendContentFields(x.appendPersistence(dst), form)
 	dst = x.editResponse(dst, start, nil, "", form.caching(r.Status))
@@ -146,6 +154,7 @@ const (
 	routeContent
 	challengeResponse
 	waitingPage
+	retryingPage // see failedStartPage
 	errorPage
 	errorText
 	errorJSON
@@ -189,6 +198,9 @@ func (x *Exchange) appendContentFields(dst []byte, form bodyForm) []byte {
 		return h1.AppendField(dst, "Content-Type", x.Record.Route.Reply.Type)
 	case waitingPage: // the reload itself waits, so a pause would only delay the program's page
 		dst = append(dst, "Content-Type: text/html; charset=utf-8\r\nRefresh: 0\r\n"...)
+	case retryingPage:
+		dst = append(dst, "Content-Type: text/html; charset=utf-8\r\nRefresh: "...)
+		dst = append(strconv.AppendInt(dst, int64(failedStartPause/time.Second), 10), "\r\n"...)
 	case errorPage:
 		dst = append(dst, "Content-Type: text/html; charset=utf-8\r\n"...)
 	case errorText, challengeResponse:
@@ -207,6 +219,8 @@ func (x *Exchange) appendBody(dst []byte, r LocalReply, form bodyForm) []byte {
 		return append(dst, r.Text...)
 	case waitingPage:
 		return append(dst, startingPage...)
+	case retryingPage:
+		return x.appendFailedStartPage(dst, r)
 	case errorPage:
 		return x.appendErrorPage(dst, r)
 	case errorText:

@@ -18,15 +18,21 @@ const startingWait = 2 * time.Second
 // ErrStillStarting ends the attempt of a navigation that gets the page.
 var ErrStillStarting = errors.New("the service's program is not ready yet")
 
-// startingPage is sent with a Refresh field. For a URL with a fragment, that only scrolls, so a script reloads the page.
-const startingPage = `<!doctype html>
+// pageHead and pageBody surround the title of a page for waiting browsers.
+const (
+	pageHead = `<!doctype html>
 <html lang="en">
 <meta name="viewport" content="width=device-width, initial-scale=1">
 <meta name="color-scheme" content="light dark">
-<meta name="referrer" content="no-referrer">
+`
+	pageBody = `<body style="font-family: system-ui, sans-serif; text-align: center; margin: 20vh 1em">
+`
+)
+
+// startingPage is sent with a Refresh field. For a URL with a fragment, that only scrolls, so a script reloads the page.
+const startingPage = pageHead + `<meta name="referrer" content="no-referrer">
 <title>Starting…</title>
-<body style="font-family: system-ui, sans-serif; text-align: center; margin: 20vh 1em">
-<h1>This service is starting</h1>
+` + pageBody + `<h1>This service is starting</h1>
 <p>The page will load by itself as soon as the service is ready.</p>
 <script>if (location.href.includes("#")) location.reload()</script>
 `
@@ -35,6 +41,12 @@ const startingPage = `<!doctype html>
 func (x *Exchange) AwaitsStart() bool {
 	local := x.Attempt.Live.Local.Load()
 	return local != nil && local.Unready.Load() && x.isNavigation() && x.mayRepeat()
+}
+
+// Withhold records that the engine sends nothing of such a request until the program is ready.
+func (x *Exchange) Withhold() {
+	x.Withheld = true
+	x.flags.awaitedStart = true
 }
 
 // HasWaitedForStart reports whether such a request should get the page now.
