@@ -1,11 +1,11 @@
 package e2e
 
 import (
-	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"strings"
-	"sync/atomic"
+	"sync"
 	"testing"
 	"time"
 
@@ -23,30 +23,42 @@ func (d *deployedService) awaitFile(t *testing.T, name string) {
 	waittest.For(t, "the file "+name, func() bool { _, err := os.Stat(d.dir + "/" + name); return err == nil })
 }
 
-func TestIdleServiceFinishesItsJobAndSavesItsData(t *testing.T) {
+// Each program needs 50 s after SIGTERM, which is more than it gets without writing.
+func TestWritingRenewsTheTimeOfAnIdleStopButLoggingDoesNot(t *testing.T) {
 	t.Parallel()
-	var responded atomic.Bool
-	slow := newNode(t, http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
-		time.Sleep(3 * time.Second) // the input: three times idle.stop
-		responded.Store(true)
+	store := newNode(t, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		io.Copy(io.Discard, r.Body)
+		time.Sleep(200 * time.Millisecond) // the input: a slow server
 	}))
-	d := newDeployedService(t, false, map[string]any{"idle": map[string]any{"stop": "1s", "cpu": "50%"}})
-	d.replaceProgram(t, fmt.Sprintf(`const fs = require("fs"), http = require("http")
-http.createServer((q, a) => a.setHeader("Connection", "close").end(() =>
-	http.get("http://%s", r => r.resume()))).listen(3000)
+	var stops sync.WaitGroup
+	defer stops.Wait()
+	for work, saves := range map[string]bool{
+		`setInterval(() => fs.appendFileSync(__dirname + "/data", text), 100)`:                                        true,
+		`(function put() { http.request("http://` + store + `", { method: "PUT", agent: false }, put).end(text) })()`: true,
+		`setInterval(() => { console.log(text); fs.writeSync(log, text) }, 100)`:                                      false,
+	} {
+		d := newDeployedService(t, false, map[string]any{"idle": map[string]any{"stop": "1s", "cpu": "50%"}})
+		d.replaceProgram(t, `const fs = require("fs"), http = require("http"), text = "x".repeat(20000), log = fs.openSync(__dirname + "/log", "a")
+http.createServer((q, a) => a.setHeader("Connection", "close").end()).listen(3000)
 process.on("SIGTERM", () => {
-	setInterval(() => fs.appendFileSync(__dirname + "/data", "x".repeat(2000)), 100)
-	setTimeout(() => { fs.writeFileSync(__dirname + "/saved", ""); process.exit() }, 12000)
-})`, slow))
-	d.serve(t, "v1", 0)
-	if _, _, err := do(newClient(t, false), http.MethodGet, "http://"+d.address, nil); err != nil {
-		t.Fatal(err)
+	fs.writeFileSync(__dirname + "/signaled", "");
+	`+work+`
+	setTimeout(() => { fs.writeFileSync(__dirname + "/saved", ""); process.exit() }, 50000)
+})`)
+		d.serve(t, "v1", 0)
+		if _, _, err := do(newClient(t, false), http.MethodGet, "http://"+d.address, nil); err != nil {
+			t.Fatal(err)
+		}
+		d.awaitFile(t, "signaled")
+		stops.Go(func() {
+			_, errs, code := command(t, 3*patience, "", d.bin, "services", "stop", "app", "--timeout", "3m", "--socket", d.socket) // returns at the program's exit
+			status, _, _ := d.roost(t, "status")
+			_, err := os.Stat(d.dir + "/saved")
+			if isReported := strings.Contains(status, "Service app was killed"); code != 0 || (err == nil) != saves || isReported == saves {
+				t.Errorf("%s: exit code %d, %q; the save ended with %v, want success: %t; status, which should report a kill otherwise:\n%s", work, code, errs, err, saves, status)
+			}
+		})
 	}
-	d.awaitFile(t, "data")
-	if !responded.Load() {
-		t.Error("the program got SIGTERM while its job waited")
-	}
-	d.awaitFile(t, "saved")
 }
 
 func TestRestartAndShutdownLetAProgramSaveItsData(t *testing.T) {

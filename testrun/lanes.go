@@ -49,7 +49,6 @@ var (
 		"TestHAProxyDrainsANodeWithoutAReload",
 		"TestHungServiceUsesTheFallbackOfItsPool",
 		"TestIdleBalancerRarelyWakesUp",
-		"TestIdleServiceFinishesItsJobAndSavesItsData",
 		"TestImageRunsWithDocumentedCommands",
 		"TestIssuedIDsOfMCPAndTus",
 		"TestKubernetesAcceptsTheManifests",
@@ -65,6 +64,7 @@ var (
 		"TestSingleInstanceClosesWebSocketsAndFinishesRequests",
 		"TestTutorialCommands",
 		"TestUpgradeChainsWorkWithTheReleasedVersion",
+		"TestWritingRenewsTheTimeOfAnIdleStopButLoggingDoesNot",
 	}
 
 	// slowTests and slowPackages start first, so that they do not delay the end of a suite.

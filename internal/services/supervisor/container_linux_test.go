@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"net"
+	"net/netip"
 	"net/http"
 	"os"
 	"os/exec"
@@ -526,6 +527,56 @@ func TestContainersStopWithoutSIGTERMHandler(t *testing.T) {
 }
 
 // A root supervisor starts another user's container. That user needs access to a supervisor socket, but must gain no privileges from it.
+func TestContainersGetTheirStopSignal(t *testing.T) {
+	t.Parallel()
+	if testing.Short() {
+		t.Skip("slow; run make long")
+	}
+	for name, options := range map[string][]string{"with the listener": nil, "on a published port": {"--network", "host", "--security-opt", "seccomp=unconfined"}} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			dir := t.TempDir()
+			port := netip.MustParseAddrPort(porttest.Free(t)).Port()
+			words := podman(t)
+			if options != nil {
+				at := slices.Index(words, "--network")
+				words = slices.Delete(words, at, at+2)
+			}
+			script := fmt.Sprintf(`for name in INT TERM; do trap "echo $name >>/out/signals; exit" $name; done; /server serve %d & wait`, port)
+			options = append(options, "--stop-signal", "SIGINT", "--volume", dir+":/out")
+			words = append(slices.Insert(words, slices.Index(words, "run")+1, options...), "/usr/bin/sh", "-c", script)
+			h := newHost(t)
+			service := core.Service{Command: words, Port: port, Min: 1}
+			h.apply(service)
+			if s := h.untilState("running"); (s.Relayed != "") != (name == "on a published port") {
+				t.Errorf("Relayed = %q, want a reason only for a published port", s.Relayed)
+			}
+			h.kill()
+			h.leave()
+			clear(h.states)
+			h.start()
+			h.apply(service)
+			h.untilState("running")
+			if err := h.End(t.Context(), 0); err != nil {
+				t.Fatal(err)
+			}
+			if got, err := os.ReadFile(dir + "/signals"); string(got) != "INT\nINT\n" {
+				t.Errorf("signals = %q, %v; want INT after the crash of the supervisor, and at the shutdown", got, err)
+			}
+		})
+	}
+}
+
+func TestStopSignalIsReadInEachSpelling(t *testing.T) {
+	for text, want := range map[string]unix.Signal{`"SIGINT"`: unix.SIGINT, `"quit"`: unix.SIGQUIT, `28`: unix.SIGWINCH, `"2"`: unix.SIGINT,
+		`"SIGRTMIN+3"`: 37, `""`: unix.SIGTERM, `null`: unix.SIGTERM} {
+		var c containerState
+		if err := json.Unmarshal([]byte(`{"Config": {"StopSignal": `+text+`}}`), &c); err != nil || c.stopSignal() != want {
+			t.Errorf("stopSignal for %s = %d, %v; want %d", text, c.stopSignal(), err, want)
+		}
+	}
+}
+
 func TestContainersOfOtherUsers(t *testing.T) {
 	// Not parallel: a fork in another test could hold the new binary open for writing (ETXTBSY).
 	if os.Geteuid() != 0 {
