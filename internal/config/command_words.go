@@ -99,7 +99,7 @@ func (d *decoder) splitCommand(v value, text, shellFix string) (words []string, 
 		if v.n.Style&yaml.DoubleQuotedStyle != 0 {
 			escape = `\\#`
 		}
-		fail("remove the comment, or write "+escape+" if it begins an argument", "# begins a comment in a shell, but the command runs without one")
+		fail("remove the comment, or write "+escape+" if it begins an argument", "# begins a comment in a shell, but the command runs without a shell")
 	case spaceAfterBackslash:
 		fail("end the line directly after it, or remove it; put an argument in quotes if its space is intended", "this backslash continues no line, because a space follows it")
 	case finalBackslash:

@@ -26,7 +26,7 @@ services:
   jobs: { command: ./jobs --all, port: "81", instances: 1, stop_timeout: 1m, depends_on: shop, ready: { http: /up, command: test -e up, delay: 1s } }
 `)
 	want := []core.Service{
-		{ID: "jobs", Command: []string{"./jobs", "--all"}, Dir: "/etc/roost", Port: 81, Min: 1, Max: 1, Stop: 10 * time.Minute,
+		{ID: "jobs", Command: []string{"./jobs", "--all"}, Dir: "/etc/roost", Port: 81, Min: 1, Max: 1, Stop: 15 * time.Minute,
 			StopTimeout: time.Minute, DependsOn: []core.ServiceID{"shop"}, Ready: core.Readiness{Delay: time.Second, HTTP: "/up", Command: []string{"test", "-e", "up"}}},
 		{ID: "shop", Command: []string{"node", "server.js"}, Dir: "/etc/roost/shop", User: "shop:www", Environment: []string{"HOST=10.0.0.7", "KEY=10.0.0.7!", "NODE_ENV=production"},
 			Port: 3000, Max: 1, Stop: time.Hour, Listeners: []string{":80"}},
@@ -96,7 +96,7 @@ func TestCommandFlagsDefineAService(t *testing.T) {
 		t.Fatalf("the configuration is rejected: %v", ds)
 	}
 	want := []core.Service{{ID: "node", Command: []string{"/usr/bin/node", "a b", "${HOST}"}, Dir: "/etc/roost", Environment: []string{"A=b=${HOST}"},
-		Port: 3000, Max: 1, Stop: 10 * time.Minute, Listeners: []string{":80"}}}
+		Port: 3000, Max: 1, Stop: 15 * time.Minute, Listeners: []string{":80"}}}
 	if !reflect.DeepEqual(cfg.Services, want) || len(cfg.Pools) > 0 || len(ds) > 0 {
 		t.Errorf("fromFlags gives services %+v, %d pools and diagnostics %v; want only the services %+v", cfg.Services, len(cfg.Pools), ds, want)
 	}
