@@ -115,32 +115,34 @@ func (g *Group) inNamespace() (found []process, err error) {
 	return found, nil
 }
 
-// EndContainer stops a container like "docker stop", by sending its stop signal to its init process. The
-// kernel discards signals for which init has no handler, so the container would keep running. In
-// that case the other processes get the signal instead. If there are none, init is killed, which is
-// the effect that the signal has outside a container.
-func (g *Group) EndContainer(sig unix.Signal) error {
+// EndContainer stops a container like "docker stop", by sending its stop signal to its init process. The kernel discards signals
+// for which init has no handler. In that case the other processes get the signal instead. If there are none, init is killed,
+// which is the effect that SIGTERM has outside a container. A process that does not handle the stop signal gets SIGTERM.
+func (g *Group) EndContainer(stop unix.Signal) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	pids, err := g.processes()
-	if len(pids) == 0 || err != nil {
-		return err
+	switch {
+	case len(pids) > 0 && (handles(g.leader, stop) || handles(g.leader, unix.SIGTERM)):
+		pids = []int{g.leader}
+	case len(pids) == 1:
+		return g.signal(unix.SIGKILL)
+	default:
+		pids = slices.DeleteFunc(pids, func(pid int) bool { return pid == g.leader })
 	}
-	targets := []int{g.leader}
-	if !inMask(g.leader, sig, "SigCgt", "SigIgn", "SigBlk") {
-		if others := slices.DeleteFunc(pids, func(pid int) bool { return pid == g.leader }); len(others) > 0 {
-			targets = others
-		} else {
-			sig = unix.SIGKILL
+	for _, pid := range pids {
+		sig := stop
+		if !handles(pid, stop) {
+			sig = unix.SIGTERM
 		}
-	}
-	for _, pid := range targets {
 		if e := SignalProcess(pid, sig); e != nil && e != unix.ESRCH {
 			err = fmt.Errorf("send %v to process %d: %w", unix.SignalName(sig), pid, e)
 		}
 	}
 	return err
 }
+
+func handles(pid int, sig unix.Signal) bool { return inMask(pid, sig, "SigCgt", "SigIgn", "SigBlk") }
 
 // KillUnlessHandled kills a container whose init process has no handler for SIGTERM. It is for a
 // process that tries to exit by sending itself that signal, as the default handler of node.js does.

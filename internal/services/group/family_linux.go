@@ -27,7 +27,7 @@ func (g *Group) family() (found []process, err error) {
 	for _, p := range all {
 		children[p.parent] = append(children[p.parent], p)
 		if g.knows(p) {
-			sessions[p.session] = true
+			sessions[p.session] = g.leader != 0 // without a leader, the group has begun no session
 		} else if p.pid == g.leader { // the PID was reused, so the leader's session is gone
 			delete(sessions, p.pid)
 		}

@@ -41,7 +41,7 @@ type Saved struct {
 	Ended  time.Duration // CPU time of processes that have exited
 
 	Container bool
-	Orphaned  bool // a process that has exited started the group, so its members are not our descendants
+	Orphaned  bool // the supervisor that started the group has exited, so its members are not our descendants
 }
 
 // mark is the prefix of the environment variable that identifies a program's processes even after

@@ -21,12 +21,12 @@ func (c *Counters[K]) Advance(current map[K]uint64) (growth uint64) {
 	return growth
 }
 
-// Meter measures what processes write to disks, apart from their logs. A log is a file that was open for appending, or
+// Meter measures what processes write, apart from their logs. A log is a file that was open for appending, or
 // as standard output or error, when the Meter was created.
 type Meter struct {
-	logs           map[uint64]string // a link in /proc to each log, by its inode
-	logged         Counters[uint64]
-	passed, stored Counters[int]
+	logs                  map[uint64]string // a link in /proc to each log, by its inode
+	logged                Counters[uint64]
+	passed, calls, stored Counters[int]
 }
 
 // NewMeter starts measuring.
@@ -48,46 +48,46 @@ func NewMeter(pids []int) *Meter {
 			}
 		}
 	}
-	m.Read(pids)
+	m.Read(pids, 0)
 	return m
 }
 
-// maxPageWaste is the most by which whole pages exceed the data in them, as for a short line that is flushed.
-const maxPageWaste = 256
+// maxWaste is the most by which the whole pages for one call of write(2) exceed its data.
+const maxWaste = 8 << 10
 
-// Read returns the bytes that the processes have written since the last call, and whether one of them waits for a disk.
-func (m *Meter) Read(pids []int) (written uint64, awaitsDisk bool) {
-	passed, stored, logged := map[int]uint64{}, map[int]uint64{}, map[uint64]uint64{}
+// Read returns the bytes that the processes have written since the last call, and whether one of them waits for a disk. unsaved
+// is the number of bytes that have gone to their clients and their output meanwhile.
+func (m *Meter) Read(pids []int, unsaved uint64) (written uint64, awaitsDisk bool) {
+	passed, calls, stored, sizes := map[int]uint64{}, map[int]uint64{}, map[int]uint64{}, map[uint64]uint64{}
 	for _, pid := range pids {
-		passed[pid], stored[pid] = writesOf(pid)
+		passed[pid], calls[pid], stored[pid] = writesOf(pid)
 	}
 	for inode, link := range m.logs {
 		if file := new(syscall.Stat_t); syscall.Stat(link, file) == nil && file.Ino == inode {
-			logged[inode] = uint64(file.Size)
+			sizes[inode] = uint64(file.Size)
 		}
 	}
-	// write(2) also takes bytes for pipes and sockets, but misses those of mmap and asynchronous I/O. Storage counts whole pages.
-	pages := m.stored.Advance(stored)
-	written = min(pages, max(m.passed.Advance(passed), pages/maxPageWaste))
-	return written - min(written, m.logged.Advance(logged)), slices.ContainsFunc(pids, hasUninterruptibleThread)
+	logged := int64(m.logged.Advance(sizes))
+	toAnywhere := int64(m.passed.Advance(passed) - unsaved)
+	toDisk := int64(m.stored.Advance(stored) - maxWaste*m.calls.Advance(calls)) // includes mmap and asynchronous I/O
+	return uint64(max(toAnywhere, toDisk, logged) - logged), slices.ContainsFunc(pids, hasUninterruptibleThread)
 }
 
 // cgroupWrites matches the bytes written to one device in io.stat. It is read-only.
 var cgroupWrites = regexp.MustCompile(`\bwbytes=(\d+)`)
 
-// writesOf returns the bytes that a process has passed to write(2), and those that it has caused to be stored (proc_pid_io(5)).
+// writesOf returns the bytes that a process has passed to write(2), its calls, and the bytes that it has caused to be stored (proc_pid_io(5)).
 // For the container of another user, only the stored bytes of its cgroup are readable.
-func writesOf(pid int) (passed, stored uint64) {
+func writesOf(pid int) (passed, calls, stored uint64) {
 	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
 	if os.IsPermission(err) {
 		dir, _ := dirOf("/", strconv.Itoa(pid), Unified)
 		text, _ = os.ReadFile(dir + "/io.stat")
-		stored = sumCgroupWrites(string(text))
-		return stored, stored
+		return 0, 0, sumCgroupWrites(string(text))
 	}
 	var other uint64
-	fmt.Sscanf(string(text), "rchar: %d\nwchar: %d\nsyscr: %d\nsyscw: %d\nread_bytes: %d\nwrite_bytes: %d", &other, &passed, &other, &other, &other, &stored)
-	return passed, stored
+	fmt.Sscanf(string(text), "rchar: %d\nwchar: %d\nsyscr: %d\nsyscw: %d\nread_bytes: %d\nwrite_bytes: %d", &other, &passed, &other, &calls, &other, &stored)
+	return passed, calls, stored
 }
 
 func sumCgroupWrites(stat string) (sum uint64) {

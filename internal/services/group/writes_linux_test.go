@@ -40,14 +40,14 @@ while read -r line; do eval "$line"; echo done; done`)
 	}{
 		{"many >&3", false},
 		{"many >&2", false},
-		{"many >/dev/null", false},
 		{"for name in a b c d e f g h; do echo line >>$name; done", false},
 		{"many >&4", true},
 		{"many >>dump", true},
+		{"many | cat >/dev/null", true}, // as for a unix socket, or a connection that has closed since
 	} {
 		fmt.Fprintln(in, c.script)
 		replies.ReadString('\n')
-		if written, _ := m.Read(pids); (c.counts && written < 900_000) || (!c.counts && written > 1000) {
+		if written, _ := m.Read(pids, 0); (c.counts && written < 900_000) || (!c.counts && written > 1000) {
 			t.Errorf("%s: Read = %d bytes, want about a million: %t", c.script, written, c.counts)
 		}
 	}

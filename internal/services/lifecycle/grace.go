@@ -14,8 +14,9 @@ const (
 	// graceTime leaves time for a start before a waiting request times out.
 	graceTime    = 45 * time.Second
 	maxGraceTime = 15 * time.Minute
-	// writeRate is the average rate, in bytes per second, below which written data counts as a heartbeat or a log.
-	writeRate = 4 << 10
+	// writeRate is the average rate in one writeWindow, in bytes per second, below which written data counts as a heartbeat.
+	writeRate   = 4 << 10
+	writeWindow = 10 * time.Second
 	// WriteCheckInterval is the time between two observations after SIGTERM.
 	WriteCheckInterval = time.Second
 	// minDiskWaits is the number of consecutive observations in which a wait for a disk counts as a write. The short waits of a
@@ -32,20 +33,23 @@ type Writes struct {
 // Grace follows the writes of a program that has got SIGTERM.
 type Grace struct {
 	RenewedAt int64  // when the program was last seen writing, or 0
-	Pending   uint64 // bytes since RenewedAt or SIGTERM
+	Window    int64  // the number of the current writeWindow
+	Pending   uint64 // bytes in that window
 	DiskWaits int    // consecutive observations with AwaitsDisk
 }
 
 // Observe records the writes of a program that has got SIGTERM at since.
 func (g *Grace) Observe(since, now int64, w Writes) {
+	if window := (now - since) / int64(writeWindow); window != g.Window {
+		g.Window = window
+		g.Pending = 0
+	}
 	g.Pending += w.Bytes
 	g.DiskWaits++
 	if !w.AwaitsDisk {
 		g.DiskWaits = 0
 	}
-	least := writeRate * time.Duration(now-max(g.RenewedAt, since)).Seconds()
-	if float64(g.Pending) > least || g.DiskWaits >= minDiskWaits {
-		g.Pending = 0
+	if (w.Bytes > 0 && float64(g.Pending) >= writeRate*writeWindow.Seconds()) || g.DiskWaits >= minDiskWaits {
 		g.RenewedAt = now
 	}
 }

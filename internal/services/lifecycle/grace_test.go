@@ -46,7 +46,7 @@ func TestWritingRenewsTheTimeAfterSIGTERM(t *testing.T) {
 			"it computes":               {0, func(d time.Duration) Observed { return Observed{CPU: d} }, 45 * time.Second},
 			"it sends a heartbeat":      {0, writes(200, 0, forever), 45 * time.Second},
 			"it writes for a minute":    {0, writes(70_000, 0, time.Minute), 105 * time.Second},
-			"it begins to write late":   {0, writes(70_000, 40*time.Second, time.Minute), 105 * time.Second},
+			"it begins to write late":   {0, writes(16_000, 38*time.Second, 59*time.Second), 104 * time.Second},
 			"it flushes for a minute":   {0, awaitsDisk(func(d time.Duration) bool { return d <= time.Minute }), 105 * time.Second},
 			"it flushes each log line":  {0, awaitsDisk(func(d time.Duration) bool { return d%(3*time.Second) > 0 }), 45 * time.Second},
 			"it writes forever":         {0, writes(70_000, 0, forever), 15 * time.Minute},

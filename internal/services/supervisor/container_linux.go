@@ -30,8 +30,10 @@ type processes struct {
 	container atomic.Pointer[group.Group] // nil until the container has started
 	monitor   atomic.Int64                // PID of Podman's container monitor if it was reparented to us, else 0
 
-	meter   *group.Meter // nil before the stop
-	uploads group.Counters[sockets.Ends]
+	meter     *group.Meter // nil before the stop
+	uploads   group.Counters[sockets.Ends]
+	unsaved   group.Counters[string]
+	inspected atomic.Pointer[containerState] // see stopSignal
 }
 
 // Add adds the first process. For a docker command, it does not move the process into our cgroup,

@@ -220,9 +220,12 @@ func probePublished(ctx context.Context, port uint16) error {
 	return nil
 }
 
-// signal sends a container its stop signal. If that would have no effect, it kills the container. pid is as in published.
+// signal sends a container its stop signal. If that would have no effect, it sends SIGTERM, or else SIGKILL. pid is as in published.
 func (e *containerEngine) signal(ctx context.Context, c *containerState, pid int, kill bool) {
 	sig := c.stopSignal()
+	if pid != 0 && group.Discards(pid, sig) {
+		sig = unix.SIGTERM
+	}
 	if kill || (pid != 0 && group.Discards(pid, sig)) {
 		sig = unix.SIGKILL
 	}

@@ -2,6 +2,7 @@ package supervisor
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
 	"roost/internal/core"
@@ -42,6 +43,7 @@ func (i *instance) step(e lifecycle.Event) {
 	before := i.machine.State
 	failure := i.machine.Failing()
 	shunned := i.machine.Shunned()
+	old := i.machine.Service
 	for e != nil {
 		var answer lifecycle.Event // an action's response, delivered before any other event
 		for _, a := range i.machine.Step(now(), e) {
@@ -57,6 +59,12 @@ func (i *instance) step(e lifecycle.Event) {
 	if p := i.program; p != nil && p.brieflyFrozen {
 		p.brieflyFrozen = false
 		i.warn("failed to thaw the program", p.group.Thaw())
+	}
+	if of := &i.machine.Service; i.program != nil && (of.StopTimeout != old.StopTimeout || !slices.Equal(of.DependsOn, old.DependsOn)) {
+		i.recordProgram(i.program)
+	}
+	if overdue, ok := i.machine.TakeStop(); ok {
+		i.service.status.Killed = overdue
 	}
 	if before == lifecycle.Starting && i.machine.State == lifecycle.Running {
 		i.watchArrivals()

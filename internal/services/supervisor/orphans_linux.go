@@ -2,7 +2,6 @@ package supervisor
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/json"
 	"os"
@@ -17,6 +16,7 @@ import (
 	"roost/internal/services/group"
 	"roost/internal/services/lifecycle"
 	"roost/internal/services/supervisor/output"
+	"roost/internal/services/supervisor/protocol"
 )
 
 // A supervisor that is killed leaves its programs running. They still accept connections, but they
@@ -29,10 +29,11 @@ type runningFile struct {
 	Groups []group.Saved // of the command, and of its container if we can signal that
 	Engine *containerEngine
 
-	Service   core.ServiceID
-	DependsOn []core.ServiceID
-	Port      uint16        // of its clients' connections
-	Timeout   time.Duration // the service's StopTimeout
+	Service     core.ServiceID
+	DependsOn   []core.ServiceID
+	Port        uint16 // of its clients' connections
+	StopTimeout time.Duration
+	Signaled    bool
 }
 
 func bootID() string {
@@ -44,11 +45,11 @@ func (i *instance) runningPath() string {
 	return filepath.Join(i.service.sup.o.State, fileName(i.name())+".running")
 }
 
-// recordProgram writes the running file. It is called when the program or its container starts, and after an upgrade.
+// recordProgram writes the running file. It is called whenever one of its values changes.
 func (i *instance) recordProgram(p *program) {
 	of := &i.machine.Service
 	file := runningFile{Boot: bootID(), Groups: []group.Saved{p.group.Group.Saved()}, Engine: p.group.engine,
-		Service: i.service.id, DependsOn: of.DependsOn, Port: p.address.port(), Timeout: of.StopTimeout}
+		Service: i.service.id, DependsOn: of.DependsOn, Port: p.address.port(), StopTimeout: of.StopTimeout, Signaled: p.terminating}
 	if container := p.group.container.Load(); container != nil {
 		file.Groups = append(file.Groups, container.Saved())
 	}
@@ -59,9 +60,16 @@ func (i *instance) recordProgram(p *program) {
 	i.warn("failed to record the program's processes", err)
 }
 
-// endOrphans stops the programs left behind by a supervisor that was killed, each before those that it depends on.
+// orphan is a program that a killed supervisor has left behind.
+type orphan struct {
+	runningFile
+	*processes
+	output *output.Collector
+}
+
+// endOrphans stops all orphans, each before those that it depends on.
 func (s *supervisor) endOrphans() {
-	var left []runningFile
+	var left []orphan
 	entries, _ := os.ReadDir(s.o.State)
 	for _, e := range entries {
 		if filepath.Ext(e.Name()) != ".running" {
@@ -69,99 +77,102 @@ func (s *supervisor) endOrphans() {
 		}
 		path := filepath.Join(s.o.State, e.Name())
 		defer os.Remove(path)
-		var file runningFile
+		file := runningFile{Service: "a program"}
 		if text, err := os.ReadFile(path); err != nil || json.Unmarshal(text, &file) != nil || file.Boot != bootID() {
 			continue
 		}
-		file.Service = cmp.Or(file.Service, "program")
-		left = append(left, file)
+		o := resumeOrphan(file)
+		o.Thaw()                                                                        // its dependents may need it
 		if collector, err := output.New(logPath(s.o.State, file.Service)); err == nil { // a full pipe would block the program
+			o.output = collector
 			defer collector.Close()
 		}
-	}
-	if len(left) > 0 {
-		s.log(true, "the previous supervisor was killed; stopping its programs, which will restart on demand")
+		left = append(left, o)
+		s.log(true, string(file.Service)+": the previous supervisor was killed; stopping the program, which will restart on demand")
 	}
 	for len(left) > 0 {
 		var stops sync.WaitGroup
-		var later []runningFile
-		isNeeded := func(file runningFile) bool {
-			return slices.ContainsFunc(left, func(other runningFile) bool { return slices.Contains(other.DependsOn, file.Service) })
+		later := slices.DeleteFunc(slices.Clone(left), func(o orphan) bool {
+			return !slices.ContainsFunc(left, func(other orphan) bool { return slices.Contains(other.DependsOn, o.Service) })
+		})
+		if len(later) == len(left) { // a dependency cycle
+			later = nil
 		}
-		hasCycle := !slices.ContainsFunc(left, func(file runningFile) bool { return !isNeeded(file) })
-		for _, file := range left {
-			if isNeeded(file) && !hasCycle {
-				later = append(later, file)
-			} else {
-				stops.Go(func() { s.endOrphan(file) })
+		for _, o := range left {
+			if !slices.ContainsFunc(later, func(other orphan) bool { return other.processes == o.processes }) {
+				stops.Go(func() { s.endOrphan(o) })
 			}
 		}
 		stops.Wait()
 		left = later
 	}
-	if unrecorded, err := group.Marked(groupPrefix(s.o)); err == nil { // programs that were just starting
-		s.endOrphan(runningFile{Service: "program", Groups: []group.Saved{unrecorded.Saved()}})
+	if starting, err := group.Marked(groupPrefix(s.o)); err == nil { // these have no running file yet
+		s.endOrphan(resumeOrphan(runningFile{Service: "a program", Groups: []group.Saved{starting.Saved()}}))
 	}
 }
 
-// orphanCheckInterval is the time between two checks for the exit of an orphan, which is not our child.
-const orphanCheckInterval = 50 * time.Millisecond
-
-// endOrphan stops one program, and returns when it has exited.
-func (s *supervisor) endOrphan(file runningFile) {
-	p := resumeOrphan(file)
-	defer p.Remove()
+// endOrphan stops one program, and returns when it has exited. Errors of signals mean that it has.
+func (s *supervisor) endOrphan(o orphan) {
+	defer o.Remove()
 	ctx := context.Background()
-	c := file.Engine.findContainer(ctx)
-	isPublished := c != nil && p.container.Load() == nil
-	if isPublished {
-		p.published = &published{PID: c.visiblePID()}
+	c := o.Engine.findContainer(ctx)
+	if c != nil && o.container.Load() == nil {
+		o.published = &published{PID: c.visiblePID()}
 	}
-	p.beginWrites()
+	o.meter = group.NewMeter(o.writers())
 	switch {
-	case isPublished:
-		file.Engine.signal(ctx, c, p.published.PID, false)
-	case p.container.Load() != nil:
-		p.program().EndContainer(c.stopSignal())
+	case o.Signaled: // a second signal ends some programs at once
+	case o.published != nil:
+		o.Engine.signal(ctx, c, o.published.PID, false)
+	case o.container.Load() != nil:
+		o.program().EndContainer(c.stopSignal())
 	default:
-		p.Signal(unix.SIGTERM)
+		o.Signal(unix.SIGTERM)
 	}
-	p.Thaw()
 	runs := func() bool {
-		pids, _ := p.left().Processes()
-		return len(pids) > 0 || (isPublished && file.Engine.findContainer(ctx) != nil)
+		pids, _ := o.left().Processes()
+		return len(pids) > 0 || (o.published != nil && o.Engine.findContainer(ctx) != nil)
 	}
 	var grace lifecycle.Grace
-	for since, seen := now(), now(); runs(); time.Sleep(orphanCheckInterval) {
+	for since, seen := now(), now(); runs(); time.Sleep(50 * time.Millisecond) { // it is not our child, so its exit sends no signal
 		if now()-seen >= int64(lifecycle.WriteCheckInterval) {
 			seen = now()
-			grace.Observe(since, seen, p.writes(file.Port))
+			grace.Observe(since, seen, o.writes(o.Port, o.output))
 		}
-		if now() >= grace.End(since, file.Timeout) {
-			s.log(true, string(file.Service)+": was killed because it did not exit in time after SIGTERM")
-			p.Kill()
-			p.Wait(killTime)
+		if now() >= grace.End(since, o.StopTimeout) || s.killsOrphans.Load() {
+			s.log(true, string(o.Service)+": was killed because it did not exit in time after SIGTERM")
+			o.Kill()
+			o.Wait(killTime)
 			break
 		}
 	}
-	if file.Engine != nil {
-		if err := file.Engine.removeContainers(); err != nil {
-			s.log(true, "failed to remove the previous supervisor's containers with the label "+file.Engine.Label+": "+err.Error())
+	if o.Engine != nil {
+		if err := o.Engine.removeContainers(); err != nil {
+			s.log(true, "failed to remove the previous supervisor's containers with the label "+o.Engine.Label+": "+err.Error())
 		}
 	}
 }
 
-// resumeOrphan returns the processes that a running file names. A group whose cgroup is gone is empty.
-func resumeOrphan(file runningFile) *processes {
-	p := &processes{Group: new(group.Group)}
+// resumeOrphan finds the processes that a running file names. A group whose cgroup is gone is empty.
+func resumeOrphan(file runningFile) orphan {
+	o := orphan{file, &processes{Group: new(group.Group)}, new(output.Collector)}
 	for n, saved := range file.Groups {
 		saved.Orphaned = true
-		g, err := group.Resume(saved)
-		if err == nil && n == 0 {
-			p.Group = g
+		if g, err := group.Resume(saved); err == nil && n == 0 {
+			o.Group = g
 		} else if err == nil {
-			p.container.Store(g)
+			o.container.Store(g)
 		}
 	}
-	return p
+	return o
+}
+
+// awaitOrphans returns an error if the orphans have not exited after a few seconds. No program may start beside its orphan.
+func (s *supervisor) awaitOrphans() error {
+	select {
+	case <-s.orphansEnded:
+		return nil
+	case <-time.After(5 * time.Second):
+		return protocol.ErrOrphans
+	}
 }

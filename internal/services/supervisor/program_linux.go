@@ -235,6 +235,9 @@ func (i *instance) listening(p *program) {
 			i.log(false, fmt.Sprintf("cannot connect to itself at localhost:%d, only at %s: %v", port, p.address, err))
 		}
 	}
+	if p.group.docker {
+		s.running.Go(func() { p.group.stopSignal() }) // the engine may be gone at a shutdown
+	}
 	i.settleSoon(p)
 	if i.succeeds && !hasChecks(p.ready) {
 		used := p.group.CPU()

@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -37,6 +38,8 @@ type supervisor struct {
 	running   sync.WaitGroup
 	over      chan struct{} // closed when all services have stopped at shutdown
 
+	orphansEnded                        chan struct{}
+	killsOrphans                        atomic.Bool
 	turnsDue, deploymentsDue, checksDue trigger
 
 	// calls is read-locked while serving a call, and write-locked to add or remove services or to
@@ -62,7 +65,7 @@ func Run(ctx context.Context, o Options) (err error) {
 	if o.Log == nil {
 		o.Log = slog.Default()
 	}
-	s := &supervisor{o: o, start: mono.Now().Add(-time.Duration(now())), over: make(chan struct{}),
+	s := &supervisor{o: o, start: mono.Now().Add(-time.Duration(now())), over: make(chan struct{}), orphansEnded: make(chan struct{}),
 		turnsDue: newTrigger(), deploymentsDue: newTrigger(), checksDue: newTrigger(),
 		services:  map[core.ServiceID]*service{},
 		addresses: map[string]*address{}, keys: map[core.ServiceID]string{}, watchers: map[chan protocol.Event]struct{}{}, states: map[core.ServiceID]protocol.Status{}}
@@ -79,11 +82,12 @@ func Run(ctx context.Context, o Options) (err error) {
 		if err := s.open(); err != nil {
 			return err
 		}
-		s.calls.Lock() // no program may start beside its orphan
 		s.running.Go(func() {
-			defer s.calls.Unlock()
+			defer close(s.orphansEnded)
 			s.endOrphans()
 		})
+	} else {
+		close(s.orphansEnded)
 	}
 	s.alone = time.NewTimer(o.Alone)
 	if o.Alone == 0 {

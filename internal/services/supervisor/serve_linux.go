@@ -93,7 +93,11 @@ func allowed(c *protocol.Conn) error {
 // answer handles one request. It returns false if the connection should be closed.
 func (s *supervisor) answer(ctx context.Context, c *protocol.Conn, q protocol.Request) bool {
 	given, err := c.Take(q.Addresses)
+	if err == nil && (q.Call == "apply" || q.Call == "upgrade" || q.Call == "await_orphans") {
+		err = s.awaitOrphans()
+	}
 	if err != nil {
+		protocol.CloseAll(given)
 		return c.Send(protocol.Reply{Error: err.Error()}, nil) == nil
 	}
 	a := protocol.Reply{Version: s.o.Version}
@@ -106,6 +110,7 @@ func (s *supervisor) answer(ctx context.Context, c *protocol.Conn, q protocol.Re
 		with, err = s.apply(c, q.Services, given)
 		given = nil
 		defer protocol.CloseAll(with)
+	case "await_orphans":
 	case "status":
 		a.Services = s.all()
 	case "loads":
@@ -136,6 +141,7 @@ func (s *supervisor) answer(ctx context.Context, c *protocol.Conn, q protocol.Re
 	case "upgrade":
 		err = s.upgrade(c, q.Path)
 	case "end", "kill":
+		s.killsOrphans.CompareAndSwap(false, q.Call == "kill")
 		s.end(q.Within)
 		if q.Call == "kill" {
 			s.kill()

@@ -1,6 +1,7 @@
 package supervisor
 
 import (
+	"cmp"
 	"context"
 
 	"golang.org/x/sys/unix"
@@ -8,6 +9,7 @@ import (
 	"roost/internal/services/group"
 	"roost/internal/services/lifecycle"
 	"roost/internal/services/sockets"
+	"roost/internal/services/supervisor/output"
 )
 
 // end asks the program to exit. A docker command that has not yet started its container keeps
@@ -15,12 +17,13 @@ import (
 // leave behind a container that was created but never started, and that blocks its name.
 func (i *instance) end(p *program) {
 	g := p.group
-	g.beginWrites()
+	g.meter = group.NewMeter(g.writers()) // before the signal, so that no file for saved data counts as a log
+	i.recordProgram(p)
 	switch {
 	case g.left() != g.Group:
 		p.awaitsSignal = true
 		i.service.running.Go(func() { // the engine may be slow
-			sig := g.engine.findContainer(context.Background()).stopSignal()
+			sig := g.stopSignal()
 			i.service.do(func() {
 				p.awaitsSignal = false
 				i.warn("failed to stop the container", g.program().EndContainer(sig))
@@ -48,17 +51,20 @@ func (p *processes) writers() []int {
 	return pids
 }
 
-// beginWrites must precede the signal, so that a file which the program opens to save its data does not count as its log.
-func (p *processes) beginWrites() { p.meter = group.NewMeter(p.writers()) }
-
-// writes returns what a program that listens on port has written since the last call.
-func (p *processes) writes(port uint16) (w lifecycle.Writes) {
-	pids := p.writers()
-	if p.meter == nil { // after an upgrade
-		p.meter = new(group.Meter)
+// stopSignal returns the signal that stops a container. It asks the engine until that has responded once.
+func (p *processes) stopSignal() unix.Signal {
+	if p.inspected.Load() == nil {
+		p.inspected.Store(p.engine.findContainer(context.Background()))
 	}
-	w.Bytes, w.AwaitsDisk = p.meter.Read(pids)
-	c, _ := sockets.Observe(port, pids...) // without connections, the disk decides
-	w.Bytes += p.uploads.Advance(c.Uploaded)
+	return p.inspected.Load().stopSignal()
+}
+
+// writes returns what a program that listens on port has written since the last call. out has its output.
+func (p *processes) writes(port uint16, out *output.Collector) (w lifecycle.Writes) {
+	pids := p.writers()
+	p.meter = cmp.Or(p.meter, new(group.Meter)) // it is nil after an upgrade
+	c, _ := sockets.Observe(port, pids...)      // without connections, the other counters decide
+	w.Bytes, w.AwaitsDisk = p.meter.Read(pids, p.unsaved.Advance(map[string]uint64{"clients": c.Served, "output": out.Total.Load()}))
+	w.Bytes = max(w.Bytes, p.uploads.Advance(c.Uploaded)) // the Meter misses send(2)
 	return w
 }

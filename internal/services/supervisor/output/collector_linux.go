@@ -9,6 +9,7 @@ import (
 	"os"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -30,6 +31,7 @@ type Collector struct {
 	read, write *os.File
 	raw         syscall.RawConn
 	done        chan struct{}
+	Total       atomic.Uint64 // bytes collected by this process
 
 	mu      sync.Mutex // guards the fields below
 	file    *os.File   // nil if the log file cannot be opened
@@ -41,20 +43,19 @@ type Collector struct {
 
 // New opens the pipe beside the log file at path, and starts appending its contents to that file.
 func New(path string) (*Collector, error) {
-	name := pipePath(path)
-	if err := unix.Mkfifo(name, 0o600); err != nil && err != unix.EEXIST {
-		return nil, fmt.Errorf("create the pipe %s: %w", name, err)
-	}
 	var fds [2]int
-	for n := range fds {
-		fd, err := unix.Open(name, unix.O_RDWR|unix.O_CLOEXEC, 0)
-		if err != nil {
-			if n > 0 {
-				unix.Close(fds[0])
-			}
-			return nil, fmt.Errorf("open the pipe %s: %w", name, err)
+	var errs [2]error
+	if err := unix.Mkfifo(pipePath(path), 0o600); err == nil || err == unix.EEXIST {
+		fds[0], errs[0] = unix.Open(pipePath(path), unix.O_RDWR|unix.O_CLOEXEC, 0)
+		fds[1], errs[1] = unix.Open(pipePath(path), unix.O_RDWR|unix.O_CLOEXEC, 0)
+		if errs[1] != nil {
+			unix.Close(fds[0])
 		}
-		fds[n] = fd
+	} else { // some shared folders of virtual machines have no named pipes
+		errs[0] = unix.Pipe2(fds[:], unix.O_CLOEXEC)
+	}
+	if err := errors.Join(errs[:]...); err != nil {
+		return nil, fmt.Errorf("open the pipe for %s: %w", path, err)
 	}
 	return Resume(path, Saved{Pipe: fds, Tail: readTail(path)})
 }
@@ -166,6 +167,7 @@ func (c *Collector) add(text []byte) {
 	c.size += int64(n)
 	c.tail = append(c.tail, text...)
 	c.last += len(text)
+	c.Total.Add(uint64(len(text)))
 	if len(c.tail) > 2*tailSize {
 		c.tail = append(c.tail[:0], c.tail[len(c.tail)-tailSize:]...)
 	}
