@@ -1,0 +1,43 @@
+package services
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"os"
+	"sync"
+
+	"roost/internal/services/supervisor"
+	"roost/internal/services/supervisor/protocol"
+)
+
+// EndAbandoned stops the services that a killed balancer has left in the state directory dir. With orphans, it also stops
+// the programs of a killed supervisor. It leaves alone a supervisor that has its own unit, or a running balancer.
+func EndAbandoned(dir string, orphans bool) error {
+	s := &Services{o: Options{Log: slog.Default()}}
+	s.use(dir, "")
+	defer s.unclaim()
+	for { // the supervisor keeps the programs' timeouts, so wait for as long as it responds
+		c, err := protocol.Dial(s.socket)
+		if errors.Is(err, protocol.ErrNotRunning) {
+			break
+		} else if err != nil || !c.WithBalancer || s.claim() != nil {
+			return err
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
+		s.client = c
+		var forwarding sync.WaitGroup
+		forwarding.Go(func() { s.keepForwarding(ctx, c) })
+		if c.End(ctx, 0) == nil {
+			awaitUnlocked(ctx, s.dir)
+		}
+		cancel()
+		forwarding.Wait()
+	}
+	if _, err := os.Stat(s.socket); err != nil || !orphans { // only a killed supervisor leaves its socket behind
+		return nil
+	}
+	ended, end := context.WithCancel(context.Background())
+	end()
+	return supervisor.Run(ended, supervisor.Options{Socket: s.socket, State: s.dir})
+}
