@@ -37,12 +37,29 @@ func (b *Balancer) Stop(ctx context.Context) (api.Stop, error) {
 	return s, nil
 }
 
-// awaitOlder waits for the older processes that Stop or systemd has terminated, so that the whole balancer has
+// stopOlder passes systemd's SIGTERM on to the older processes, unless the unit has signaled them too, or Stop has.
+func (b *Balancer) stopOlder(signaledAt time.Time) {
+	if b.stopped.Swap(true) {
+		return
+	}
+	b.support.start("stop of older processes", func(ctx context.Context) error {
+		if err := b.older.TerminateUnsignaled(ctx, signaledAt); err != nil {
+			b.log.Error("failed to stop a process from before an upgrade", "error", err)
+		}
+		return nil
+	})
+}
+
+// awaitOlder waits for the older processes that Stop or stopOlder has terminated, so that the whole balancer has
 // ended when this process exits. began is the start of the shutdown.
 func (b *Balancer) awaitOlder(began time.Time) {
-	ctx, cancel := context.WithDeadline(b.drainAborted, began.Add(b.longestDrain()+olderExitTime))
+	deadline := began.Add(b.longestDrain() + olderExitTime)
+	ctx, cancel := context.WithDeadline(b.drainAborted, deadline)
 	defer cancel()
-	b.older.Wait(ctx, began)
+	if b.older.Exist() {
+		b.logNotifyError(systemd.ExtendTimeout(max(time.Until(deadline), 0) + exitTime))
+	}
+	b.older.Wait(ctx)
 	if n := b.older.Count(); n > 0 {
 		b.log.Warn("processes from before an upgrade are still running", "processes", n)
 	}

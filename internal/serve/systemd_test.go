@@ -51,6 +51,7 @@ func TestGenerationExtendsSystemdStopTimeout(t *testing.T) {
 	m.expect("READY=1")
 	lb.beginShutdown()
 	m.expect("STOPPING=1")
+	m.expect(fmt.Sprint("EXTEND_TIMEOUT_USEC=", (shortDrain + exitTime).Microseconds()))
 	m.expect(fmt.Sprint("EXTEND_TIMEOUT_USEC=", (time.Hour + exitTime).Microseconds()))
 	g.finish()
 }

@@ -17,42 +17,62 @@ func (o *OlderProcesses) Count() int { return len(o.list()) }
 func (o *OlderProcesses) Terminate() error {
 	var errs []error
 	for _, p := range o.list() {
-		pid, err := p.link.peer()
-		if err != nil {
-			errs = append(errs, fmt.Errorf("find the ID of an older process: %w", err))
-		} else if err := syscall.Kill(pid, syscall.SIGTERM); err != nil && !errors.Is(err, syscall.ESRCH) {
-			errs = append(errs, fmt.Errorf("send SIGTERM to process %d: %w", pid, err))
-		}
+		errs = append(errs, p.terminate())
 	}
 	return errors.Join(errs...)
+}
+
+func (p *olderProcess) terminate() error {
+	pid, err := p.link.peer()
+	if err != nil {
+		return fmt.Errorf("find the ID of an older process: %w", err)
+	}
+	if err := syscall.Kill(pid, syscall.SIGTERM); err != nil && !errors.Is(err, syscall.ESRCH) {
+		return fmt.Errorf("send SIGTERM to process %d: %w", pid, err)
+	}
+	return nil
 }
 
 // signalDelay is how long an older process may take to notice a signal that was sent to all processes.
 const signalDelay = 300 * time.Millisecond
 
-// Wait waits until all older processes have exited, or ctx is done. signaledAt is when they should have received
-// SIGTERM. Wait ignores those that report later that they have not, as with KillMode=mixed in systemd.
-func (o *OlderProcesses) Wait(ctx context.Context, signaledAt time.Time) {
-	tick := time.NewTicker(PollInterval)
-	defer tick.Stop()
-	for !o.allStayAfter(signaledAt.Add(signalDelay)) {
+// TerminateUnsignaled is like Terminate, for a service manager that has signaled this process at signaledAt, and perhaps
+// the older ones too. It signals those that report later that they have received no signal. It returns when all have
+// exited, or ctx is done.
+func (o *OlderProcesses) TerminateUnsignaled(ctx context.Context, signaledAt time.Time) error {
+	var errs []error
+	signaled := map[*olderProcess]bool{}
+	for tick := time.Tick(PollInterval); o.Exist() && ctx.Err() == nil; <-tick {
+		for _, p := range o.stayingAfter(signaledAt.Add(signalDelay)) {
+			if !signaled[p] {
+				signaled[p] = true
+				errs = append(errs, p.terminate())
+			}
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func (o *OlderProcesses) stayingAfter(t time.Time) (staying []*olderProcess) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, p := range o.all {
+		if p.open.Stays && p.reportedAt.After(t) {
+			staying = append(staying, p)
+		}
+	}
+	return staying
+}
+
+// Wait waits until all older processes have exited, or ctx is done.
+func (o *OlderProcesses) Wait(ctx context.Context) {
+	for tick := time.Tick(PollInterval); o.Exist(); {
 		select {
-		case <-tick.C:
+		case <-tick:
 		case <-ctx.Done():
 			return
 		}
 	}
-}
-
-func (o *OlderProcesses) allStayAfter(t time.Time) bool {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	for _, p := range o.all {
-		if !p.open.Stays || p.reportedAt.Before(t) {
-			return false
-		}
-	}
-	return true
 }
 
 // peer returns the ID of the older process at the other end of the link. That process created the
