@@ -23,6 +23,7 @@ import (
 	"roost/internal/cluster/messages"
 	"roost/internal/config"
 	"roost/internal/core"
+	"roost/internal/machine/systemd"
 	"roost/internal/plan/control"
 	"roost/internal/plan/health/probe"
 )
@@ -90,6 +91,9 @@ func Run(ctx context.Context, o Options) error {
 	return errors.Join(err, gossipErr)
 }
 
+// exitTime is the time that systemd is asked to allow for leaving the cluster after the drain.
+const exitTime = 30 * time.Second
+
 // announceNodes announces the nodes. Once leave is closed, it drains them and returns. It also
 // returns when ctx is done.
 func announceNodes(ctx context.Context, cluster *gossip.Cluster, o *Options, leave <-chan struct{}) error {
@@ -105,6 +109,7 @@ func announceNodes(ctx context.Context, cluster *gossip.Cluster, o *Options, lea
 	case <-leave:
 	}
 	o.Log.Info("draining nodes before the agent exits", "deadline", o.Drain)
+	systemd.ExtendTimeout(o.Drain + exitTime) // if that fails, the unit's own limit applies
 	now := uint64(time.Now().UnixNano())
 	err := listNodes(cluster, o, []core.Hold{{Kind: core.Draining, Cause: core.CauseAgent, Since: core.Stamp{Wall: now, By: o.Gossip.Member}}})
 	// Leaving makes balancers drop the nodes when the agent exits. Send it now, because a message

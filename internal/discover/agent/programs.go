@@ -102,19 +102,7 @@ func (p *programs) problems() map[core.ServiceID]string {
 	return problems
 }
 
-// unitStopTime is the TimeoutStopSec of roost-agent.service.
-const unitStopTime = time.Minute
-
-// timeAfterDrain returns the time that is left for the programs, or 0 if that is unknown. An operator who
-// has set a long drain has probably raised the unit's limit too.
-func timeAfterDrain(drain time.Duration) time.Duration {
-	if drain > unitStopTime/2 {
-		return 0
-	}
-	return unitStopTime - drain
-}
-
 func (p *programs) end() {
-	p.services.End(context.Background(), timeAfterDrain(p.o.Drain))
+	p.services.End(context.Background(), 0)
 	p.watchers.Wait()
 }
