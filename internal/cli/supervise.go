@@ -10,7 +10,7 @@ import (
 // superviseCommand returns the hidden command that runs the supervisor. A service manager or a
 // balancer starts it.
 func superviseCommand() *cobra.Command {
-	o := supervisor.Options{Version: version(), Ready: func() { systemd.Ready() }, Stopping: func() { systemd.Postpone() }} // no effect without systemd
+	o := supervisor.Options{Version: version()}
 	cmd := &cobra.Command{
 		Use:    "supervise",
 		Short:  "Keep services running across restarts of the balancer",
@@ -19,6 +19,10 @@ func superviseCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if o.Socket == "" || o.State == "" {
 				return usage("supervise needs --socket and --state")
+			}
+			if !o.WithBalancer { // systemd would log a warning for each notification from the balancer's child
+				o.Ready = func() { systemd.Ready() } // no effect without systemd
+				o.Stopping = func() { systemd.Postpone() }
 			}
 			if err := supervisor.Run(cmd.Context(), o); err != nil {
 				return &failure{code: exitFail, err: err}
