@@ -63,7 +63,7 @@ func program() *cobra.Command {
 		id, title string
 		commands  []*cobra.Command
 	}{
-		{"run", "Run:", []*cobra.Command{serveCommand(), runCommand(), agentCommand(), fnlbCommand(), scrimplbCommand(), demoCommand(), superviseCommand()}},
+		{"run", "Run:", []*cobra.Command{serveCommand(), runCommand(), agentCommand(), fnlbCommand(), scrimplbCommand(), demoCommand(), superviseCommand(), afterStopCommand()}},
 		{"look", "Look:", []*cobra.Command{statusCommand(), topCommand(), webCommand(), explainCommand(), tableCommand(), membersCommand(), configCommand(), eventsCommand()}},
 		{"change", "Change:", []*cobra.Command{nodesCommand(), servicesCommand(), poolsCommand(), keysCommand(), tenantsCommand(), rebalanceCommand(), certsCommand(), joinCommand(), leaveCommand(), keyringCommand(), reloadCommand(), upgradeCommand(), stopCommand()}},
 		{"tools", "Tools:", []*cobra.Command{keygenCommand(), checkCommand(), schemaCommand(), renderCommand(), storeCommand(), versionCommand()}},

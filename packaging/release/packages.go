@@ -57,7 +57,7 @@ func (r *release) describe(p platform, debian bool) (*nfpm.Info, error) {
 	} else {
 		info.Depends = []string{"/usr/sbin/useradd"}
 	}
-	for _, dir := range []string{"/etc/roost", "/usr/share/roost", "/usr/share/roost/grafana", "/usr/share/roost/prometheus", docFolder} { // rpm removes only what it owns
+	for _, dir := range []string{"/etc/roost", "/usr/share/roost", "/usr/share/roost/grafana", "/usr/share/roost/prometheus", "/usr/lib/systemd/system/libpod-.scope.d", docFolder} { // rpm removes only what it owns
 		info.Contents = append(info.Contents, &files.Content{Destination: dir, Type: files.TypeDir, FileInfo: &files.ContentFileInfo{Mode: 0o755, MTime: r.time}})
 	}
 	for _, f := range r.contents(p) {
