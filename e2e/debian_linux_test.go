@@ -45,8 +45,9 @@ type guest struct {
 	init string // the ID of its first process, outside
 }
 
-// bootDebian starts a guest on a copy-on-write view of a result of newDebian. All its processes end with the test.
-func bootDebian(t *testing.T, debian string) *guest {
+// bootDebian starts a guest on a copy-on-write view of a result of newDebian. All its processes end with the test. It can read the
+// shared directories of this machine below /host.
+func bootDebian(t *testing.T, debian string, shared ...string) *guest {
 	script, err := filepath.Abs("testdata/boot-debian.sh")
 	if err != nil {
 		t.Fatal(err)
@@ -54,6 +55,7 @@ func bootDebian(t *testing.T, debian string) *guest {
 	g := &guest{host: newSite(t, "debian").hosts["debian"]}
 	cmd := exec.Command("nsenter", "--net=/run/netns/"+g.ns, "unshare", "--mount", "--pid", "--uts", "--ipc", "--cgroup", "--kill-child",
 		"sh", "-e", script, debian, t.TempDir())
+	cmd.Args = append(cmd.Args, shared...)
 	cmd.SysProcAttr = &syscall.SysProcAttr{UseCgroupFD: true, CgroupFD: newControlGroup(t)}
 	machine := start(t, cmd)
 	machine.stdout.await(t, 1, "booting", func(line string) bool { return line == "booting" })
@@ -117,6 +119,14 @@ func (g *guest) want(t *testing.T, script, text string) {
 	t.Helper()
 	if out, _ := g.try(t, script); !strings.Contains(out, text) {
 		t.Fatalf("%s printed\n%s\nwant %q in it", script, out, text)
+	}
+}
+
+// wantOutput checks that a script prints exactly text, whatever its exit code.
+func (g *guest) wantOutput(t *testing.T, script, text string) {
+	t.Helper()
+	if out, _ := g.try(t, script); out != text {
+		t.Fatalf("%s printed\n%s\nwant %q", script, out, text)
 	}
 }
 

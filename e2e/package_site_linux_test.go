@@ -58,9 +58,9 @@ const (
 	installPackage = "dpkg --install --force-confold /roost.deb"
 )
 
-// newPackageSite installs deb, and configures HTTP on port 8080, TCP on 7000 and TLS on 443.
-func newPackageSite(t *testing.T, debian, deb string) *packageSite {
-	s := &packageSite{guest: bootDebian(t, debian), arrived: make(chan chan struct{}, 1)}
+// newPackageSite installs deb, and configures HTTP on port 8080, TCP on 7000 and TLS on 443. shared is as for bootDebian.
+func newPackageSite(t *testing.T, debian, deb string, shared ...string) *packageSite {
+	s := &packageSite{guest: bootDebian(t, debian, shared...), arrived: make(chan chan struct{}, 1)}
 	s.client = &http.Client{Transport: &http.Transport{DialContext: s.dial, DisableKeepAlives: true}}
 	serveNode(t, s.listen(t, 9001), http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/held" {

@@ -20,7 +20,7 @@ var (
 
 	// qualifyTests build releases and packages, or wait for a real failover or reboot. Only make qualify runs them.
 	qualifyTests = []string{"TestARelease", "TestTheModuleCanBeRenamed", "TestPatroniExampleWithPatroni", "TestPairExampleWithKeepalived",
-		"TestBrokersLoseNoMessageWithRealisticTimes"}
+		"TestBrokersLoseNoMessageWithRealisticTimes", "TestPackageKeepsDataInRareStops"}
 
 	// aloneTests need both cores, or limit the time of a request. They run one at a time, after the others.
 	aloneTests = []string{

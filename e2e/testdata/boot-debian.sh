@@ -1,11 +1,16 @@
-# boot-debian.sh DEBIAN DIR runs the systemd of the installation in DEBIAN. It must be the first process of new mount, PID and
-# cgroup namespaces. DIR is an empty folder. All changes stay in memory.
+# boot-debian.sh DEBIAN DIR [SHARED...] runs the systemd of the installation in DEBIAN. It must be the first process of new mount, PID and
+# cgroup namespaces. DIR is an empty folder. All changes stay in memory. The guest can read the SHARED folders below /host.
 [ $$ = 1 ]
 mount -t tmpfs changes "$2"
 cd "$2"
 mkdir -m 755 upper work root
 mount -t overlay root -o "lowerdir=$1,upperdir=upper,workdir=work" root
 cd root
+shift 2
+for shared; do
+	mkdir -p "host$shared"
+	mount -o bind,ro "$shared" "host$shared"
+done
 
 # The guest gets its own device files, and cannot change the kernel's settings.
 mount -t tmpfs -o mode=755 dev dev
