@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -31,7 +32,11 @@ func afterStopCommand() *cobra.Command {
 			if err != nil {
 				return usage("after-stop: %w", err)
 			}
-			defer keepPostponing()()
+			var postponing sync.WaitGroup
+			defer postponing.Wait()
+			ctx, cancel := context.WithCancel(context.Background())
+			defer cancel()
+			postponing.Go(func() { systemd.PostponeUntil(ctx) })
 			left := unit.Leftovers()
 			dirs = slices.Concat(supervisorDirs(left), dirs, filepath.SplitList(os.Getenv("STATE_DIRECTORY")))
 			var errs []error
@@ -55,24 +60,4 @@ func supervisorDirs(all []systemd.Process) (dirs []string) {
 		}
 	}
 	return dirs
-}
-
-// keepPostponing extends systemd's time limit until stop is called.
-func keepPostponing() (stop func()) {
-	stopped := make(chan struct{})
-	var running sync.WaitGroup
-	running.Go(func() {
-		for tick := time.Tick(time.Second); ; {
-			systemd.Postpone() // if that fails, the unit's own limit applies
-			select {
-			case <-tick:
-			case <-stopped:
-				return
-			}
-		}
-	})
-	return func() {
-		close(stopped)
-		running.Wait()
-	}
 }

@@ -1,9 +1,13 @@
 package cli
 
 import (
+	"context"
+	"sync"
+
 	"github.com/spf13/cobra"
 
 	"roost/internal/machine/systemd"
+	"roost/internal/services"
 	"roost/internal/services/supervisor"
 )
 
@@ -20,9 +24,9 @@ func superviseCommand() *cobra.Command {
 			if o.Socket == "" || o.State == "" {
 				return usage("supervise needs --socket and --state")
 			}
-			if !o.WithBalancer { // systemd would log a warning for each notification from the balancer's child
+			if !o.WithBalancer { // otherwise the balancer does all this
 				o.Ready = func() { systemd.Ready() } // no effect without systemd
-				o.Stopping = func() { systemd.Postpone() }
+				defer assistStop(cmd.Context(), o.Socket)()
 			}
 			if err := supervisor.Run(cmd.Context(), o); err != nil {
 				return &failure{code: exitFail, err: err}
@@ -35,4 +39,23 @@ func superviseCommand() *cobra.Command {
 	cmd.Flags().BoolVar(&o.WithBalancer, "with-balancer", false, "the supervisor was started by a balancer, which also stops it")
 	cmd.Flags().DurationVar(&o.Alone, "alone", 0, "exit after this time without a balancer (default: never)")
 	return cmd
+}
+
+// assistStop gives programs their time and their dependencies once stopping is done, because the balancer may have exited
+// by then. It does so until end is called.
+func assistStop(stopping context.Context, socket string) (end func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() {
+		select {
+		case <-stopping.Done():
+			running.Go(func() { services.KeepForwarding(ctx, socket) })
+			systemd.PostponeUntil(ctx)
+		case <-ctx.Done():
+		}
+	})
+	return func() {
+		cancel()
+		running.Wait()
+	}
 }

@@ -3,7 +3,6 @@ package services
 import (
 	"context"
 	"errors"
-	"log/slog"
 	"os"
 	"sync"
 
@@ -14,7 +13,7 @@ import (
 // EndAbandoned stops the services that a killed balancer has left in the state directory dir. With orphans, it also stops
 // the programs of a killed supervisor. It leaves alone a supervisor that has its own unit, or a running balancer.
 func EndAbandoned(dir string, orphans bool) error {
-	s := &Services{o: Options{Log: slog.Default()}}
+	s := new(Services)
 	s.use(dir, "")
 	defer s.unclaim()
 	for { // the supervisor keeps the programs' timeouts, so wait for as long as it responds
@@ -25,9 +24,8 @@ func EndAbandoned(dir string, orphans bool) error {
 			return err
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), callTimeout)
-		s.client = c
 		var forwarding sync.WaitGroup
-		forwarding.Go(func() { s.keepForwarding(ctx, c) })
+		forwarding.Go(func() { KeepForwarding(ctx, s.socket) })
 		if c.End(ctx, 0) == nil {
 			awaitUnlocked(ctx, s.dir)
 		}

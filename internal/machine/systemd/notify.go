@@ -7,6 +7,7 @@
 package systemd
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"os"
@@ -46,6 +47,18 @@ func ExtendTimeout(d time.Duration) error {
 
 // Postpone gives a stopping process that is still making progress another minute, which is enough for the rest of a usual stop.
 func Postpone() error { return ExtendTimeout(time.Minute) }
+
+// PostponeUntil calls Postpone each second, until ctx is done.
+func PostponeUntil(ctx context.Context) {
+	for tick := time.Tick(time.Second); ; {
+		Postpone() // if that fails, the unit's own limit applies
+		select {
+		case <-ctx.Done():
+			return
+		case <-tick:
+		}
+	}
+}
 
 // MainPID makes pid the main process of the systemd service. With NotifyAccess=main, only the
 // current main process may send this.

@@ -114,8 +114,8 @@ func Run(ctx context.Context, o Options) (err error) {
 		s.log(true, "no balancer has been connected for "+o.Alone.String()+"; stopping all services")
 	case <-s.over:
 	}
-	s.running.Go(func() { s.end(0) })
-	s.awaitEnd()
+	s.end(0)
+	<-s.over
 	s.listener.Close()
 	s.unwatchAll()
 	s.running.Wait()

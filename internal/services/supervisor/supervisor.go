@@ -17,7 +17,7 @@
 // the reset is logged.
 //
 // If the supervisor is killed, programs keep running, but they are not restarted and cannot open
-// new listeners. The next supervisor stops them.
+// new listeners. The next supervisor stops them in order, before it starts any program.
 package supervisor
 
 import (
@@ -35,7 +35,6 @@ type Options struct {
 	Log     *slog.Logger  // nil means slog.Default()
 
 	Ready        func() // if not nil, called once the socket is listening
-	Stopping     func() // if not nil, called each second while its own shutdown waits for programs
 	WithBalancer bool   // a balancer started it and stops it at shutdown; reported to clients
 }
 
