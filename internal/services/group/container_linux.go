@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -65,15 +64,11 @@ func processesBelow(dir string) (pids []int, err error) {
 		} else if err != nil || !d.IsDir() { // the cgroup disappears with the container
 			return nil
 		}
-		text, err := os.ReadFile(filepath.Join(path, "cgroup.procs"))
+		own, err := readCgroup(path)
 		if isOutOfDescriptors(err) {
 			return err
 		}
-		for _, word := range strings.Fields(string(text)) {
-			if pid, err := strconv.Atoi(word); err == nil && pid > 0 {
-				pids = append(pids, pid)
-			}
-		}
+		pids = append(pids, own...)
 		return nil
 	})
 	return pids, err

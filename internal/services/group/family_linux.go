@@ -124,16 +124,4 @@ func (g *Group) stopAll() func() bool {
 	}
 }
 
-func stopped(pid int) bool {
-	threads, err := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
-	if err != nil {
-		return true
-	}
-	for _, t := range threads {
-		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%s/stat", pid, t.Name()))
-		if _, state, ok := strings.Cut(string(text[strings.LastIndexByte(string(text), ')')+1:]), " "); ok && !strings.ContainsAny(state[:1], "TtZX") {
-			return false
-		}
-	}
-	return true
-}
+func stopped(pid int) bool { return strings.Trim(threadStates(pid), "TtZX") == "" }

@@ -18,6 +18,35 @@ import (
 	"golang.org/x/sys/unix"
 )
 
+// Kind is the mechanism that tracks and controls a group's processes.
+type Kind uint8
+
+const (
+	Signals Kind = iota
+	Freezer      // cgroup v1 freezer
+	Unified      // cgroup v2
+)
+
+func (k Kind) String() string {
+	return [...]string{"signals", "control groups, version 1", "control groups, version 2"}[k]
+}
+
+// freezeTime is the timeout for freezing. A process that is blocked on disk I/O cannot be frozen.
+const freezeTime = time.Second
+
+// Saved is the state of a Group that is passed across execve.
+type Saved struct {
+	Name   string
+	Kind   Kind
+	Path   string // cgroup directory
+	Leader int
+	Known  map[int]uint64
+	Ended  time.Duration // CPU time of processes that have exited
+
+	Container bool
+	Orphaned  bool // the supervisor that started the group has exited, so its members are not our descendants
+}
+
 // Group is the set of all processes of one program. It is safe for concurrent use.
 type Group struct {
 	name string
@@ -37,6 +66,20 @@ type Group struct {
 	ended  time.Duration         // total CPU time of processes that have exited
 	frozen []process             // processes that we stopped with SIGSTOP, parents first, or nil
 }
+
+// mark is the prefix of the environment variable that identifies a program's processes even after
+// they leave their parent and session.
+const mark = "ROOST_GROUP="
+
+// Environment returns the NAME=VALUE entry that must be added to the program's environment.
+func (g *Group) Environment() string { return mark + g.name }
+
+// Dir returns the open cgroup directory in which to start the program, or nil if that is not
+// supported. Remove closes it.
+func (g *Group) Dir() *os.File { return g.dir }
+
+// Kind returns the mechanism that the group uses.
+func (g *Group) Kind() Kind { return g.kind }
 
 // New creates a group. If a cgroup with this name was left behind, the group includes its
 // processes, which Kill can remove.
@@ -63,19 +106,28 @@ func open(name string, kind Kind) (*Group, error) {
 	if err != nil {
 		return nil, err
 	}
-	// The kernel requires this permission to move a process into a child cgroup.
-	if err := unix.Access(filepath.Join(own, "cgroup.procs"), unix.W_OK); err != nil {
-		return nil, fmt.Errorf("use the control group %s: %w", own, err)
-	}
-	path := filepath.Join(own, name)
-	if err := os.Mkdir(path, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
-		return nil, err
-	}
-	if err := usable(path, kind); err != nil {
-		os.Remove(path)
+	path, err := makeCgroup(own, name, kind)
+	if err != nil {
 		return nil, err
 	}
 	return Resume(Saved{Name: name, Kind: kind, Path: path})
+}
+
+// makeCgroup creates a cgroup below parent, unless it exists, and returns its directory.
+func makeCgroup(parent, name string, kind Kind) (string, error) {
+	// The kernel requires this permission to move a process into a child cgroup.
+	if err := unix.Access(filepath.Join(parent, "cgroup.procs"), unix.W_OK); err != nil {
+		return "", fmt.Errorf("use the control group %s: %w", parent, err)
+	}
+	path := filepath.Join(parent, name)
+	if err := os.Mkdir(path, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
+		return "", err
+	}
+	if err := usable(path, kind); err != nil {
+		os.Remove(path)
+		return "", err
+	}
+	return path, nil
 }
 
 // Beside opens a sibling of this process's cgroup, creating it if needed, or returns nil if that is
@@ -86,22 +138,11 @@ func Beside(name string) *os.File {
 	if err != nil {
 		return nil
 	}
-	above := filepath.Dir(own)
-	if unix.Access(filepath.Join(above, "cgroup.procs"), unix.W_OK) != nil {
-		return nil
-	}
-	path := filepath.Join(above, name)
-	if err := os.Mkdir(path, 0o755); err != nil && !errors.Is(err, fs.ErrExist) {
-		return nil
-	}
-	if usable(path, Unified) != nil {
-		os.Remove(path)
-		return nil
-	}
-	dir, err := os.Open(path)
+	path, err := makeCgroup(filepath.Dir(own), name, Unified)
 	if err != nil {
 		return nil
 	}
+	dir, _ := os.Open(path) // nil after an error
 	return dir
 }
 
@@ -204,15 +245,8 @@ func (g *Group) processes() (pids []int, err error) {
 	if g.kind == Signals {
 		return family, nil
 	}
-	text, err := os.ReadFile(filepath.Join(g.path, "cgroup.procs"))
-	if err != nil {
+	if pids, err = readCgroup(g.path); err != nil {
 		return nil, fmt.Errorf("list the processes of %s: %w", g.name, err)
-	}
-	for _, word := range strings.Fields(string(text)) {
-		// A PID of 0 is a process outside our PID namespace.
-		if pid, err := strconv.Atoi(word); err == nil && pid > 0 && !slices.Contains(pids, pid) {
-			pids = append(pids, pid)
-		}
 	}
 	// Add may have missed a process that was in the middle of execve and could not be identified.
 	for _, pid := range family {
@@ -221,6 +255,17 @@ func (g *Group) processes() (pids []int, err error) {
 		}
 	}
 	return pids, nil
+}
+
+// readCgroup lists the processes in the cgroup dir, apart from those outside our PID namespace, whose PID is 0.
+func readCgroup(dir string) (pids []int, err error) {
+	text, err := os.ReadFile(filepath.Join(dir, "cgroup.procs"))
+	for word := range strings.FieldsSeq(string(text)) {
+		if pid, _ := strconv.Atoi(word); pid > 0 && !slices.Contains(pids, pid) {
+			pids = append(pids, pid)
+		}
+	}
+	return pids, err
 }
 
 // Signal sends sig to all processes. Frozen processes handle it when they are thawed.

@@ -50,6 +50,18 @@ func readProcess(pid int) (process, error) {
 	return p, nil
 }
 
+// threadStates returns the state of each thread of a process, as in /proc/PID/stat.
+func threadStates(pid int) (states string) {
+	threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
+	for _, entry := range threads {
+		text, _ := os.ReadFile(fmt.Sprintf("/proc/%d/task/%s/stat", pid, entry.Name()))
+		if _, rest, ok := strings.CutLast(string(text), ") "); ok {
+			states += rest[:1]
+		}
+	}
+	return states
+}
+
 // readEnvironment returns a process's environment, with NUL after each entry, or "" if it cannot be
 // read. It waits up to limit for an execve, during which the environment reads as empty or cut off.
 func readEnvironment(pid int, limit time.Duration) string {

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
+	"strings"
 	"syscall"
 )
 
@@ -98,11 +99,4 @@ func sumCgroupWrites(stat string) (sum uint64) {
 	return sum
 }
 
-func hasUninterruptibleThread(pid int) bool {
-	threads, _ := os.ReadDir(fmt.Sprintf("/proc/%d/task", pid))
-	return slices.ContainsFunc(threads, func(entry os.DirEntry) bool {
-		id, _ := strconv.Atoi(entry.Name())
-		thread, err := readProcess(id) // /proc has each thread too, although it lists only processes
-		return err == nil && thread.state == 'D'
-	})
-}
+func hasUninterruptibleThread(pid int) bool { return strings.Contains(threadStates(pid), "D") }

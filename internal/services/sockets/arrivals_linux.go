@@ -177,9 +177,9 @@ func (a *Arrivals) setAsync(on bool) {
 		unix.IoctlSetPointerInt(fd, fioAsync, value)
 	}
 	for _, l := range a.listeners() {
-		control(l, set)
+		Control(l, set)
 	}
-	each(a.others, set)
+	each(a.others, func(_ uint32, fd int) { set(fd) })
 }
 
 // From asm-generic/ioctls.h and asm-generic/fcntl.h.

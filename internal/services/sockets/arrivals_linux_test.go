@@ -39,7 +39,7 @@ func visit(t *testing.T, network, address string) {
 }
 
 func (p *program) hasFlag(flag int) (has bool) {
-	control(p.listener, func(fd int) {
+	Control(p.listener, func(fd int) {
 		flags, _ := unix.FcntlInt(uintptr(fd), unix.F_GETFL, 0)
 		has = flags&flag != 0
 	})
@@ -115,7 +115,7 @@ func TestArrivalsLeaveOutAnnouncedConnections(t *testing.T) {
 
 func TestArrivalsKeepTheProgramsOwnSignalSettings(t *testing.T) {
 	p := start(t)
-	control(p.listener, func(fd int) { unix.IoctlSetPointerInt(fd, fioAsync, 1) })
+	Control(p.listener, func(fd int) { unix.IoctlSetPointerInt(fd, fioAsync, 1) })
 	p.watchArrivals().Close()
 	if !p.hasFlag(unix.O_ASYNC) {
 		t.Error("watching and closing Arrivals cleared the O_ASYNC flag that the program had set")

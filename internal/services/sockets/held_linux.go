@@ -45,14 +45,9 @@ func socketsOf(processes []int) map[uint32]holder {
 	return inodes
 }
 
-// each calls f with a duplicate of each socket that is still open. Unlike sock_diag, this also
+// each calls f with the key and a duplicate of each socket that is still open. Unlike sock_diag, this also
 // works for sockets in a container's network namespace.
-func each(sockets map[uint32]holder, f func(fd int)) {
-	eachInode(sockets, func(_ uint32, fd int) { f(fd) })
-}
-
-// eachInode is like each, and also passes the socket's key.
-func eachInode(sockets map[uint32]holder, f func(inode uint32, fd int)) {
+func each(sockets map[uint32]holder, f func(inode uint32, fd int)) {
 	byProcess := map[int][]uint32{}
 	for inode, h := range sockets {
 		byProcess[h.pid] = append(byProcess[h.pid], inode)
@@ -86,7 +81,7 @@ type activity struct {
 func inspect(sockets map[uint32]holder, port uint16, processes []int) activity {
 	found := activity{ports: []uint16{port}, listeners: map[uint32]holder{}, uploaded: map[Ends]uint64{}}
 	connections := map[Ends]*unix.TCPInfo{}
-	eachInode(sockets, func(inode uint32, fd int) {
+	each(sockets, func(inode uint32, fd int) {
 		name, _ := unix.Getsockname(fd)
 		if path, ok := name.(*unix.SockaddrUnix); ok {
 			// The kernel keeps no timestamps for unix sockets, so treat them as busy.
@@ -162,7 +157,7 @@ func addrPort(a unix.Sockaddr, _ error) netip.AddrPort {
 func KeepAlive(port uint16, processes ...int) {
 	theirs := socketsOf(processes)
 	ports := inspect(theirs, port, processes).ports
-	each(theirs, func(fd int) {
+	each(theirs, func(_ uint32, fd int) {
 		if !addrPort(unix.Getpeername(fd)).IsValid() || !slices.Contains(ports, addrPort(unix.Getsockname(fd)).Port()) {
 			return
 		}
@@ -177,7 +172,7 @@ func KeepAlive(port uint16, processes ...int) {
 // determined.
 func Holds(socket syscall.Conn, processes []int) bool {
 	var stat unix.Stat_t
-	control(socket, func(fd int) { unix.Fstat(fd, &stat) })
+	Control(socket, func(fd int) { unix.Fstat(fd, &stat) })
 	theirs := socketsOf(processes)
 	return theirs == nil || theirs[uint32(stat.Ino)] != holder{}
 }

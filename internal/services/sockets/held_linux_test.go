@@ -81,7 +81,7 @@ func TestKeepAliveIsSetForClients(t *testing.T) {
 	sendLine(t, p.dial(), "hello")
 	KeepAlive(p.port, p.process.Pid)
 	probed := 0
-	each(socketsOf([]int{p.process.Pid}), func(fd int) {
+	each(socketsOf([]int{p.process.Pid}), func(_ uint32, fd int) {
 		on, _ := unix.GetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_KEEPALIVE)
 		if idle, _ := unix.GetsockoptInt(fd, unix.IPPROTO_TCP, unix.TCP_KEEPIDLE); on != 0 && idle == 60 {
 			probed++

@@ -310,7 +310,7 @@ func TestPausedDownloadWakesWhenItsClientReads(t *testing.T) {
 	client := p.dial()
 	fmt.Fprintln(client, "download")
 	waittest.For(t, "the download has paused", func() (paused bool) {
-		each(socketsOf([]int{p.process.Pid}), func(fd int) {
+		each(socketsOf([]int{p.process.Pid}), func(_ uint32, fd int) {
 			info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
 			paused = paused || (err == nil && info.Notsent_bytes > 0 && info.Last_data_sent > 500)
 		})

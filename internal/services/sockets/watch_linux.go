@@ -44,7 +44,7 @@ func Watch(listeners []syscall.Conn, pids []int) (*Watcher, error) {
 	ports := map[uint16]bool{}
 	for _, l := range listeners {
 		var added error
-		err := control(l, func(s int) {
+		err := Control(l, func(s int) {
 			ports[addrPort(unix.Getsockname(s)).Port()] = true
 			added = add(fd, s, client)
 		})

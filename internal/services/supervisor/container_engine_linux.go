@@ -177,12 +177,7 @@ func listenerOf(ctx context.Context, socket string) (peer *unix.Ucred, err error
 		return nil, err
 	}
 	defer conn.Close()
-	raw, err := conn.(*net.UnixConn).SyscallConn()
-	if err != nil {
-		return nil, err
-	}
-	failed := raw.Control(func(fd uintptr) { peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) })
-	return peer, errors.Join(failed, err)
+	return peerOf(conn.(*net.UnixConn))
 }
 
 // list returns the IDs of the instance's containers that are in one of states, or in any state if

@@ -178,21 +178,13 @@ func (a *agent) accept() {
 // isForeign reports whether the PID that a runtime sent is from a different PID namespace, or
 // belongs to a process that the runtime has no right to stop. A service's user can connect to our
 // socket, and must not be able to make us stop other users' processes.
-func isForeign(conn *net.UnixConn, pid int) (foreign bool) {
-	foreign = true
-	raw, err := conn.SyscallConn()
-	if err != nil {
+func isForeign(conn *net.UnixConn, pid int) bool {
+	peer, err := peerOf(conn)
+	// A peer PID of 0 means that the peer is in a PID namespace that we cannot see.
+	if err != nil || peer.Pid == 0 || pid <= 1 {
 		return true
 	}
-	raw.Control(func(fd uintptr) {
-		peer, err := unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
-		// A peer PID of 0 means that the peer is in a PID namespace that we cannot see.
-		if err != nil || peer.Pid == 0 || pid <= 1 {
-			return
-		}
-		foreign = os.Geteuid() == 0 && peer.Uid != 0 && !isRootless(pid, peer.Uid)
-	})
-	return foreign
+	return os.Geteuid() == 0 && peer.Uid != 0 && !isRootless(pid, peer.Uid)
 }
 
 // isRootless reports whether a process is in a user namespace that user created.

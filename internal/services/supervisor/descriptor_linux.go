@@ -8,6 +8,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"roost/internal/services/sockets"
 )
 
 // descriptor is an open socket that is not registered with Go's netpoller. With an os.File, this
@@ -24,16 +26,18 @@ func newDescriptor(f syscall.Conn) (*descriptor, error) {
 }
 
 func duplicate(f syscall.Conn) (fd int, err error) {
-	raw, err := f.SyscallConn()
-	if err != nil {
-		return -1, err
-	}
 	var failed error
-	err = raw.Control(func(n uintptr) { fd, failed = unix.FcntlInt(n, unix.F_DUPFD_CLOEXEC, 0) })
+	err = sockets.Control(f, func(n int) { fd, failed = unix.FcntlInt(uintptr(n), unix.F_DUPFD_CLOEXEC, 0) })
 	if err = errors.Join(err, failed); err != nil {
 		return -1, err
 	}
 	return fd, nil
+}
+
+// peerOf returns the credentials of the process at the other end of a unix socket.
+func peerOf(c syscall.Conn) (peer *unix.Ucred, err error) {
+	failed := sockets.Control(c, func(fd int) { peer, err = unix.GetsockoptUcred(fd, unix.SOL_SOCKET, unix.SO_PEERCRED) })
+	return peer, errors.Join(failed, err)
 }
 
 // openFile duplicates a socket as an os.File, which stays registered with the netpoller until it is

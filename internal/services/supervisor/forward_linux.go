@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"roost/internal/services/sockets"
 )
 
 // forwards tracks the connections that a service's program cannot accept directly. Only clients on
@@ -339,11 +341,7 @@ type savedForward struct {
 func (c *forward) save(keep func(fd int)) savedForward {
 	s := savedForward{To: c.to, Ends: [2]int{-1, -1}, Pending: c.pending, Ended: c.ended, Turns: c.hops}
 	for i, end := range c.ends {
-		if end == nil {
-			continue
-		}
-		if raw, err := end.SyscallConn(); err == nil {
-			raw.Control(func(fd uintptr) { s.Ends[i] = int(fd) })
+		if end != nil && sockets.Control(end, func(fd int) { s.Ends[i] = fd }) == nil {
 			keep(s.Ends[i])
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"roost/internal/core"
+	"roost/internal/services/sockets"
 )
 
 // overlap reports whether two addresses, given as keys, can match the same connection, as ":80" and
@@ -83,9 +84,7 @@ func (s *supervisor) beside(key string, given map[string][]*os.File) (any bool) 
 		if other != key && overlap(key, other) {
 			any = true
 			for _, f := range files {
-				if raw, err := f.SyscallConn(); err == nil {
-					raw.Control(func(fd uintptr) { unix.SetsockoptInt(int(fd), unix.SOL_SOCKET, unix.SO_REUSEPORT, 1) })
-				}
+				sockets.Control(f, func(fd int) { unix.SetsockoptInt(fd, unix.SOL_SOCKET, unix.SO_REUSEPORT, 1) })
 			}
 		}
 	}

@@ -146,9 +146,7 @@ func (c *selfCalls) close(which func(selfListener) bool) {
 		if !which(l) {
 			return false
 		}
-		if raw, err := l.file.SyscallConn(); err == nil {
-			raw.Control(func(fd uintptr) { unix.Shutdown(int(fd), unix.SHUT_RDWR) })
-		}
+		sockets.Control(l.file, func(fd int) { unix.Shutdown(fd, unix.SHUT_RDWR) })
 		return true
 	})
 }

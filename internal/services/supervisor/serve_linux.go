@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"roost/internal/services/lifecycle"
+	"roost/internal/services/sockets"
 	"roost/internal/services/supervisor/output"
 	"roost/internal/services/supervisor/protocol"
 )
@@ -72,17 +73,9 @@ func (s *supervisor) serve(c *protocol.Conn, first *protocol.Reply) {
 // allowed rejects clients other than root and our own user, because a client can start programs as
 // our user.
 func allowed(c *protocol.Conn) error {
-	raw, err := c.SyscallConn()
+	peer, err := peerOf(c)
 	if err != nil {
 		return err
-	}
-	var peer *unix.Ucred
-	var failed error
-	if err := raw.Control(func(fd uintptr) { peer, failed = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }); err != nil {
-		return err
-	}
-	if failed != nil {
-		return failed
 	}
 	if own := os.Geteuid(); peer.Uid != 0 && int(peer.Uid) != own {
 		return fmt.Errorf("only root and the supervisor's own user may connect: it runs as user %d, and you are user %d", own, peer.Uid)
@@ -183,12 +176,8 @@ func (s *supervisor) command(q protocol.Request) error {
 
 // hasDisconnected reports whether the client has closed its connection.
 func hasDisconnected(c *protocol.Conn) (gone bool) {
-	raw, err := c.SyscallConn()
-	if err != nil {
-		return true
-	}
-	err = raw.Control(func(fd uintptr) {
-		n, _, err := unix.Recvfrom(int(fd), make([]byte, 1), unix.MSG_PEEK|unix.MSG_DONTWAIT)
+	err := sockets.Control(c, func(fd int) {
+		n, _, err := unix.Recvfrom(fd, make([]byte, 1), unix.MSG_PEEK|unix.MSG_DONTWAIT)
 		gone = n <= 0 && err != unix.EAGAIN && err != unix.EINTR
 	})
 	return gone || err != nil
