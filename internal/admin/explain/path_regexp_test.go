@@ -25,11 +25,11 @@ pools: { app: { nodes: [ "a:1" ] } }
 		t.Fatal(err)
 	}
 	for url, want := range map[string]string{
-		"/x.sql":    "by the regular expression [.]sql$",
-		"/x.SQL;a":  "a node could read it as one that the route restricts",
+		"/x.sql":   "by the regular expression [.]sql$",
+		"/x.SQL;a": "a node could read it as one that the route restricts",
 		"/dump.gz": "a node could read the path as /dump, which route respond restricts; give a public file an earlier route",
-		"/%621":     "by the regular expression ^/b[0-9]",
-		"/c/4711":   "by the regular expression ^/c/${HUSH}",
+		"/%621":    "by the regular expression ^/b[0-9]",
+		"/c/4711":  "by the regular expression ^/c/${HUSH}",
 	} {
 		if a, _ := explainText(t, snap, api.Request{URL: url}); !strings.Contains(strings.Join(a.Notes, "\n"), want) {
 			t.Errorf("notes for %s = %q, want %q", url, a.Notes, want)
