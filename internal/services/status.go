@@ -40,6 +40,9 @@ func (s *Services) List(ctx context.Context) ([]core.ServiceStatus, error) {
 		return nil, nil
 	}
 	all, err := client.Status(ctx)
+	if err == nil && len(all) == 0 && len(s.configured()) > 0 { // a new supervisor, which is still stopping orphans
+		return s.Known(), nil
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	all = slices.DeleteFunc(all, func(status protocol.Status) bool { return s.blocked[status.ID] })
