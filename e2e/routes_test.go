@@ -58,11 +58,11 @@ func checkEdgeCertbot(t *testing.T, c *siteClient) {
 }
 
 func checkEdgeAllow(t *testing.T, c *siteClient) {
-	for _, target := range append([]string{"/admin", "/push/..%2Fadmin/x"}, adminSpellings...) {
+	for _, target := range append([]string{"/admin", "/admin.json", "/push/..%2Fadmin/x"}, adminSpellings...) {
 		c.get(target, "X-Forwarded-For", "10.0.0.1", "X-Real-IP", "10.0.0.1").expect(403).contains(`"code":"address_forbidden"`)
 	}
-	// docs/guide/routes.md names /admin.json as a limit of allow. /push/ leads to another pool.
-	for _, target := range []string{"/administrator", "/docs/admin", "/admin.json", "/push/admin/x"} {
+	// /push/ leads to another pool.
+	for _, target := range []string{"/administrator", "/docs/admin", "/push/admin/x"} {
 		c.get(target).seen()
 	}
 }
