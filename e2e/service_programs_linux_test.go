@@ -120,6 +120,9 @@ func testRealProgram(t *testing.T, s *site, bin string, p realProgram, user int,
 	if p.prepare != nil {
 		p.command = p.prepare(t, dir, user)
 	}
+	if p.needs == "podman" { // as a container's first process, node.js can end itself only with the supervisor's help
+		service["stop_timeout"] = "5s"
+	}
 	service["command"] = strings.Fields(strings.ReplaceAll(p.command, "DIR", dir))
 	config, err := json.Marshal(map[string]any{"services": map[string]any{"app": service}, "state": dir + "/state",
 		"listeners": map[string]any{"web": map[string]any{"address": address, "service": "app"}},
@@ -180,6 +183,10 @@ func testRealProgram(t *testing.T, s *site, bin string, p realProgram, user int,
 	logged(1, "starting a new one")
 	waittest.Until(t, stopped)
 	earlier := output()
+	aboutOrphans, _ := os.ReadFile(dir + "/state/services/supervisor.err")
+	if p.needs != "podman" && strings.Contains(string(aboutOrphans), "was killed because") {
+		t.Errorf("the next supervisor had to kill the program, want a clean stop:\n%s", aboutOrphans)
+	}
 	ask("after the supervisor was killed")
 	// The first worker can reply while another is being forked. A gunicorn worker loses a SIGTERM
 	// that arrives before it has installed its signal handlers.
@@ -192,7 +199,7 @@ func testRealProgram(t *testing.T, s *site, bin string, p realProgram, user int,
 	if out, errs, code := b.roost(t, "services", "stop", "app"); code != 0 {
 		t.Errorf("roost services stop: exit code %d, want 0\n%s%s", code, out, errs)
 	}
-	if log, _ := os.ReadFile(dir + "/state/services/supervisor.err"); strings.Contains(string(log), "was killed because") {
+	if log, _ := os.ReadFile(dir + "/state/services/supervisor.err"); strings.Contains(string(log[len(aboutOrphans):]), "was killed because") {
 		t.Errorf("the supervisor had to kill the program, want a clean stop:\n%s", log)
 	}
 }
